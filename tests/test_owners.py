@@ -5,14 +5,17 @@ a local name such as `vms = s.instances`.
 """
 
 import ast
+import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from corolistener.core.state import State
+
 CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
-    "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity"},
+    "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "bad"},
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},
@@ -21,7 +24,7 @@ OWNERS = {
     "recovery": {"planning"},
     "operators": {"requests"},
     "status": {"remind_at"},
-    "machine": {"config", "pace", "adopt_until", "bad"},
+    "machine": {"config", "pace", "adopt_until"},
     "": {"out", "mode", "why_not"},
 }
 """Room -> fields of `State`. Every room may write to `out`, and change `mode` with its reason."""
@@ -70,15 +73,12 @@ def _changes(function: ast.FunctionDef) -> Iterator[tuple[int, list[str]]]:
 
 
 def test_every_field_has_an_owner() -> None:
-    tree = ast.parse((CORE / "state.py").read_text())
-    [state] = [node for node in ast.walk(tree) if isinstance(node, ast.ClassDef) and node.name == "State"]
-    fields = {each.target.id for each in state.body if isinstance(each, ast.AnnAssign) and isinstance(each.target, ast.Name)}
-    assert fields == set().union(*OWNERS.values())
+    assert {each.name for each in dataclasses.fields(State)} == set().union(*OWNERS.values())
 
 
 @pytest.mark.parametrize("path", sorted(CORE.rglob("*.py")), ids=lambda path: str(path.relative_to(CORE)))
 def test_a_room_changes_only_its_own_data(path: Path) -> None:
-    room = path.relative_to(CORE).parts[0].removesuffix(".py")
+    room = path.relative_to(CORE).parts[0].removesuffix(".py").replace("steps", "machine")
     foreign = set().union(*(fields for owner, fields in OWNERS.items() if owner not in (room, "")))
     functions = [each for each in ast.walk(ast.parse(path.read_text())) if isinstance(each, ast.FunctionDef)]
     changes = [(line, names) for function in functions for line, names in _changes(function)]

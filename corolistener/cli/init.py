@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from corolistener.cli import founding
 from corolistener.cli.verbs import Parser
+from corolistener.confchange.apply import config_id
 from corolistener.coroconf.addresses import is_loopback
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.first import first_file
@@ -23,7 +24,6 @@ from corolistener.effects.confstore import Versions
 from corolistener.effects.names import resolved
 from corolistener.effects.probes import exists
 from corolistener.effects.whoami import answered, devices_with, node_here, own_addresses
-from corolistener.engine.conf import config_id
 from corolistener.errors import RequestRefused
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}

@@ -6,12 +6,11 @@ whether this node may act as master, and which actions lead from the actual stat
 from dataclasses import replace
 from typing import assert_never
 
-from corolistener.core import deadlines, delivery, passes, reactions
+from corolistener.core import delivery, outcomes, passes, reactions, steps
 from corolistener.core.broken import Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator
-from corolistener.core.fencing import agents, eviction
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.mastership import ability, address, duty_actions, mastership, service_limits, standby
+from corolistener.core.mastership import ability, address, mastership, service_limits
 from corolistener.core.membership import admission, carriage, connectivity, recount, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
@@ -45,7 +44,6 @@ from corolistener.core.protocol.events import (
     OrderAsked,
     Probed,
     QuorumChanged,
-    Result,
     RingChanged,
     Running,
     SendingLost,
@@ -55,15 +53,14 @@ from corolistener.core.protocol.events import (
     WatchdogArmed,
 )
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
-from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
-from corolistener.core.status import node, reminders
+from corolistener.core.status import node
 from corolistener.core.status.node import Status
 from corolistener.core.vms import departure, reconciler, start_check, watchdog
-from corolistener.ids import Instant, NodeId, VmName
+from corolistener.ids import Instant, VmName
 
 STALL_HEARTBEATS = 4
 
@@ -100,9 +97,9 @@ class Core:
             reactions.take(s, view_changes.weigh(s), now)
             if passes.electing(event):
                 reactions.take(s, mastership.choose(s), now)
-            self._decide(now)
+            steps.run(s, now)
         actions = s.out.take()
-        s.pace.deadline = deadlines.of_step(s)
+        s.pace.deadline = steps.deadline(s)
         return actions
 
     def _beat(self, now: Instant) -> None:
@@ -116,33 +113,6 @@ class Core:
             s.group.restart_clocks(now)
         s.pace.last_step = now
 
-    def _decide(self, now: Instant) -> None:
-        """Run the level-triggered pass."""
-        s, before = self.state, len(self.state.out.actions)
-        departure.proceed(s, now)
-        service_limits.believed(s)
-        reactions.take(s, view_changes.keep_up(s, now), now)
-        ability.proceed(s, now)
-        mastership.act(s, now)
-        mastership.forget(s, now)
-        mastership.fulfil(s, now)
-        standby.proceed(s, now)
-        coordinator.transaction(s, now)
-        change_requests.expire(s, now)
-        orders.expire(s, now)
-        mastership.say(s, now)
-        replication.keep(s, now)
-        reconciler.reconcile(s, now)
-        watchdog.feed(s, now)
-        reconciler.say(s, now)
-        reminders.remind(s, now)
-        relocation.decide(s, now, orders.next_rows)
-        eviction.end(s, now)
-        recount.reconcile(s, now)
-        connectivity.reconcile(s, now)
-        s.pace.silent = all(map(passes.ends_there, s.out.actions[before:]))
-        s.pace.due = deadlines.of_pass(s)
-
     def _take_in(self, event: Event, now: Instant) -> None:
         for each in self.state.processes.sift(event, self.state.out):
             self._take(each, now)
@@ -155,11 +125,11 @@ class Core:
             case TimePassed():
                 pass
             case Finished():
-                self._finish(event, now)
+                outcomes.deliver(s, event, now)
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost():
                 self._of_corosync(event, now)
             case BadMessage(sender, why):
-                self._bad_message(sender, why)
+                carriage.bad_message(s, sender, why)
             case SendingLost() | Speaking():
                 reactions.take(s, carriage.carried(s, event, now), now)
             case Found() | Probed() | Running() | WatchdogArmed() | Linked() | LinksSurveyed():
@@ -220,37 +190,6 @@ class Core:
                 relocation.asked(s, event, now)
             case _:
                 assert_never(event)
-
-    def _finish(self, event: Finished, now: Instant) -> None:
-        s = self.state
-        for duty in s.duties.all():
-            if duty.end(event.ticket, event.outcome, now, s.config.timing):
-                duty_actions.tell(duty, event.outcome, now, s.out)
-                return
-        if standby.finished(s, event.ticket, event.outcome, now):
-            return
-        if orders.finished(s, event.ticket, event.outcome) or connectivity.finished(s, event.ticket, event.outcome, now):
-            return
-        if s.definitions.finished(event.ticket, event.outcome, now, s.config.timing.retry_most_ms, s.out):
-            return
-        if reconciler.finished(s, event.ticket, event.outcome, now) or agents.fenced(s, event.ticket, event.outcome, now):
-            return
-        timing = s.config.timing
-        if replication.written(s, event.ticket, event.outcome, now, timing):
-            return
-        outcome = change_requests.prepared(s, event.ticket, event.outcome)
-        if s.transaction.finished(event.ticket, outcome, s.local_file, now, timing, s.out):
-            return
-        if s.local_file.finished(event.ticket, event.outcome, now, timing, s.out):
-            return
-        if event.outcome.result in (Result.FAILED, Result.TIMED_OUT):
-            s.out.note(NoteCode.EFFECT_FAILED, result=event.outcome.result.value, why=event.outcome.why)
-
-    def _bad_message(self, sender: NodeId, why: str) -> None:
-        """Count an invalid message. Only counts 1, 2, 4, 8 … are logged, so that a flood does not fill the log."""
-        count = self.state.bad[sender] = self.state.bad.get(sender, 0) + 1
-        if count & (count - 1) == 0:
-            self.state.out.note(NoteCode.PEER_MESSAGE, node=sender, count=count, why=why)
 
     def _told(self, event: Found | Probed | Running | WatchdogArmed | Linked | LinksSurveyed, now: Instant) -> None:
         """Handle an event about this machine."""

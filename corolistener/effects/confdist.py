@@ -1,6 +1,6 @@
 """The effect of lane `config`: reads, changes, installs, withdraws and reloads corosync.conf.
 
-engine/conf describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
+confchange/apply describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
 
 A reload is dangerous while a name server is dead: corosync looks up the names of all nodes, and stands still meanwhile, on all
 nodes. So corosync reloads only what it reads. If only priorities change, each node just tells its corosync the new version.
@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
+from corolistener.confchange.apply import ConfigAction, carry_out, config_id
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -22,7 +23,6 @@ from corolistener.corosync.errors import CsError
 from corolistener.effects import corosync_check
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
-from corolistener.engine.conf import ConfigAction, carry_out, config_id
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
 from corolistener.ids import NodeId
 

@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from corolistener.confchange.apply import cluster_of, config_id
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.coroconf.successor import validate_successor
 from corolistener.effects import files
-from corolistener.engine.conf import cluster_of, config_id
 from corolistener.errors import ConfigError, EffectError, MissingError
 from corolistener.ids import NodeId
 from corolistener.wire.pull import TEXT_MOST

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
 
+from corolistener.confchange.apply import cluster_facts
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse
@@ -30,7 +31,6 @@ from corolistener.effects.detached import detached
 from corolistener.effects.keys import KEY_PATHS, install_keys, load_key
 from corolistener.effects.names import resolved
 from corolistener.effects.whoami import node_here, own_addresses
-from corolistener.engine.conf import cluster_facts
 from corolistener.errors import ConfigError, EffectError, PeerError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire

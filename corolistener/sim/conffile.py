@@ -1,15 +1,15 @@
-"""corosync.conf on a virtual disk. The actions of the lane `config` run the real code of engine/conf."""
+"""corosync.conf on a virtual disk. The actions of the lane `config` run the real code of confchange/apply."""
 
 import hashlib
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
 
+from corolistener.confchange import apply
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.successor import validate_successor
-from corolistener.engine import conf
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
 from corolistener.sim.votequorum import FileRead, file_read
@@ -19,8 +19,8 @@ PATH = Path("/etc/corosync/corosync.conf")
 
 @lru_cache(maxsize=512)
 def cluster_of(text: bytes) -> Cluster:
-    """Return the same as engine/conf, but cached, because most nodes of a world have the same file."""
-    return conf.cluster_of(text, str(PATH))
+    """Return the same as confchange/apply, but cached, because most nodes of a world have the same file."""
+    return apply.cluster_of(text, str(PATH))
 
 
 @lru_cache(maxsize=512)
@@ -82,12 +82,12 @@ class Disk:
             raise EffectError(action, f"{PATH}: No space left on device")
 
 
-def carry_out(disk: Disk, me: NodeId, action: conf.ConfigAction) -> Outcome:
+def carry_out(disk: Disk, me: NodeId, action: apply.ConfigAction) -> Outcome:
     """Carry out an action of the lane `config` now, without a delay."""
     if disk.refused and isinstance(action, InstallConfig):
         return Outcome(Result.REFUSED, "corosync would not start with this file here: no such key")
     try:
-        return conf.carry_out(disk, me, action)
+        return apply.carry_out(disk, me, action)
     except ConfigError as error:
         return Outcome(Result.FAILED, str(error))
     except EffectError as error:

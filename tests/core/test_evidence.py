@@ -2,6 +2,7 @@
 
 import pytest
 
+from corolistener.core.fencing import kinds
 from corolistener.core.fencing.evidence import Fencing, deadline_ms, proof, proof_due
 from corolistener.core.model.config import Care, ProofKind, Timing
 from corolistener.core.model.rows import Known, Proven
@@ -84,9 +85,18 @@ def test_when_an_operators_word_counts() -> None:
 
 @pytest.mark.parametrize(("weak", "known", "counts"), [("", False, True), ("virtual", False, False), ("virtual", True, True)])
 def test_a_watchdog_that_stands_still_with_its_node_is_no_proof(weak: str, known: bool, counts: bool) -> None:
-    accepted = Care(weak_watchdogs=known).accepted(weak)
+    accepted = kinds.accepted(Care(weak_watchdogs=known), weak)
     assert (ProofKind.WATCHDOG in accepted) == counts
     assert {*accepted, ProofKind.WATCHDOG} == set(Care().proofs), "nothing else is lost by that"
-    assert (ProofKind.SUSPEND in Care(proofs=ALL, weak_watchdogs=known).accepted(weak)) == counts, (
+    assert (ProofKind.SUSPEND in kinds.accepted(Care(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
         "a node counts its lease itself"
     )
+
+
+def test_every_kind_of_proof_is_registered() -> None:
+    assert list(kinds.KINDS) == list(ProofKind)
+
+
+def test_evidence_about_an_older_boot_does_not_hide_the_next_deadline() -> None:
+    accepted = (ProofKind.AGENT, ProofKind.WATCHDOG)
+    assert proof_due(N1, ARMED, seen(ProofKind.AGENT, boot="older"), accepted, True, TIMING) == LOST + RESET_MS

@@ -128,10 +128,10 @@ def test_whatever_falls_due_is_considered() -> None:
     first, second = VmName("x"), VmName("y")
     s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
     relocation._changes(s, NOW)
-    considered = s.planning.considered
+    considered = s.planning.considered.inputs
     assert s.planning.retry_at == {second: NOW + 1}
     relocation._changes(s, Instant(NOW + 1))
-    assert s.planning.considered != considered
+    assert s.planning.considered.inputs != considered
 
 
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 from test_invariants import ME, NOW, OTHER, ROW, A, acting
 
-from corolistener.core import deadlines
 from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.membership import view_changes
 from corolistener.core.membership.lease import Sent
@@ -32,7 +31,6 @@ def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
     assert reminders.deadline(s) == []
     s.remind_at = Instant(9000)
     assert reminders.deadline(s) == [9000]
-    assert deadlines.of_pass(s) is not None
     s.role.acting = False
     assert reminders.deadline(s) == []
 

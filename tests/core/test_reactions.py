@@ -6,6 +6,8 @@ from typing import get_args
 
 import corolistener.core
 from corolistener.core.membership.facts import Fact
+from corolistener.core.outcomes import OWNERS
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.reactions import REACTIONS
 
 SOURCES = [ast.parse(path.read_text(encoding="utf-8")) for path in Path(corolistener.core.__file__).parent.rglob("*.py")]
@@ -13,6 +15,10 @@ SOURCES = [ast.parse(path.read_text(encoding="utf-8")) for path in Path(corolist
 
 def test_every_fact_has_its_rooms() -> None:
     assert set(REACTIONS) == set(get_args(Fact))
+
+
+def test_every_owner_of_a_ticket_gets_its_outcome() -> None:
+    assert set(OWNERS) == set(Owner)
 
 
 def test_no_facts_are_dropped() -> None:

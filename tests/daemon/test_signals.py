@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 from effects.conffiles import conf
 
+from corolistener.confchange.apply import cluster_of
 from corolistener.core.model.config import Cluster
 from corolistener.daemon import last_good, main
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.notes import Log
 from corolistener.daemon.settings import Settings
-from corolistener.engine.conf import cluster_of
 from corolistener.errors import ConfigError
 
 LIMIT_S = 30.0

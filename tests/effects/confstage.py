@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from corolistener.confchange.apply import ConfigAction, config_id
 from corolistener.core.model.edits import Change
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig
 from corolistener.core.protocol.events import Outcome
 from corolistener.effects.confdist import ConfigFile
-from corolistener.engine.conf import ConfigAction, config_id
 from corolistener.ids import NodeId, Ticket
 
 from .conffiles import names

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.confchange.apply import cluster_of, config_id
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.protocol.actions import InstallConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.corosync.errors import TryAgain
 from corolistener.effects.confdist import ConfigFile
-from corolistener.engine.conf import cluster_of, config_id
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
 

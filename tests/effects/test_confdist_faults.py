@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.confchange.apply import config_id
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, WithdrawConfig
 from corolistener.core.protocol.events import Result
 from corolistener.effects import confstore, files
 from corolistener.effects.confdist import ConfigFile
 from corolistener.effects.confstore import Versions
-from corolistener.engine.conf import config_id
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId, Ticket
 

@@ -8,6 +8,7 @@ from coroconf.files import SEED
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from corolistener.confchange.apply import cluster_of, config_id
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,
@@ -22,7 +23,6 @@ from corolistener.core.model.edits import (
 )
 from corolistener.core.protocol.actions import PrepareConfig
 from corolistener.core.protocol.events import Result
-from corolistener.engine.conf import cluster_of, config_id
 from corolistener.ids import NodeId
 
 from .conffiles import NODES, conf

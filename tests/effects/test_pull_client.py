@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from corolistener.confchange.apply import config_id
 from corolistener.effects.pull import Pull, Pulled, pull
-from corolistener.engine.conf import config_id
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.confchange.apply import config_id
 from corolistener.effects.detached import detached
 from corolistener.effects.pull import Pull, Pulled, PullResult, compare
-from corolistener.engine.conf import config_id
 
 from .conffiles import names
 from .pullers import Asking, text

@@ -7,19 +7,20 @@ If a second rule protects against the same error, both are broken, because the f
 import argparse
 import multiprocessing
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-from corolistener.core.fencing import evidence, proofs
+from corolistener.core.fencing import agents, evidence, proofs
 from corolistener.core.fencing.evidence import Fencing
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.machine import Core
 from corolistener.core.mastership import mastership
 from corolistener.core.membership import admission
+from corolistener.core.membership.facts import Facts
 from corolistener.core.membership.lease import Lease
 from corolistener.core.model.config import Config, ProofKind, Timing
 from corolistener.core.model.reports import Report, VmState
@@ -33,6 +34,8 @@ from corolistener.core.vms import rogues, targets, watchdog
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.engine import pump
+from corolistener.engine.pump import escaped
+from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim import script
 from corolistener.sim.hypervisor import Hypervisor
@@ -60,7 +63,7 @@ _stable, _write, _deadline_ms, _aim, _toward = (
 )
 _reconcile, _reported, _owed = adoption.reconcile, adoption._reported, proofs.owed
 _choose, _gone = mastership.choose, Instances.gone
-_decide, _feed, _open = relocation.decide, watchdog.feed, replication._open
+_feed, _open = watchdog.feed, replication._open
 
 
 def _stored_at_once(s: State, now: Instant) -> None:
@@ -88,7 +91,7 @@ def _all_on(s: State) -> tuple[dict[VmName, Placed], set[VmName]]:
     return {name: row for name, row in placed.items() if row.on}, forgotten
 
 
-def _all_off(row: Placed, node: NodeId, report: Report) -> Placed:
+def _all_off(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
     return Placed(row.vm, row.node, row.generation, on=False)
 
 
@@ -103,21 +106,21 @@ def _whatever_is_there(instance: Instance, placed: Any, me: NodeId, *rest: Any) 
     return _aim(instance, replace(placed, node=me, generation=instance.generation) if mine else placed, me, *rest)
 
 
-def _master_among_equals(s: State) -> None:
+def _master_among_equals(s: State) -> Facts:
     """Let each node with the same priority as the master choose itself."""
-    _choose(s)
+    yield from _choose(s)
     mine, chosen = s.entry(s.me), s.entry(s.elected.master) if s.elected.master is not None else None
     if mine is not None and chosen is not None and mine.priority == chosen.priority and s.me in s.group.present:
         s.elected.master = s.me
 
 
-def _told_at_once(s: State, now: Instant) -> None:
-    if s.replica.ledger.panic is None:
-        return _decide(s, now)
-    panic, s.replica.ledger.panic = s.replica.ledger.panic, None
-    _decide(s, now)
-    s.replica.ledger.panic = panic
-    return None
+def _without_panic(step: Callable[..., None]) -> Callable[..., None]:
+    def instead(s: State, *rest: Any) -> None:
+        panic, s.replica.ledger.panic = s.replica.ledger.panic, None
+        step(s, *rest)
+        s.replica.ledger.panic = panic
+
+    return instead
 
 
 def _fed_by_a_timer(s: State, now: Instant) -> None:
@@ -227,7 +230,10 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "obligations are the former master's own": [(proofs, "owed", _private_obligations)],
     "a majority is one node": [(replication, "enough", lambda s, nodes: bool(nodes))],
     "the lowest member opens the ledger": [(replication, "_open", _lowest_opens)],
-    "fencing and relocation go on in a panic": [(relocation, "decide", _told_at_once)],
+    "fencing and relocation go on in a panic": [
+        (relocation, "decide", _without_panic(relocation.decide)),
+        (agents, "proceed", _without_panic(agents.proceed)),
+    ],
     "the watchdog is fed by a timer": [(watchdog, "feed", _fed_by_a_timer)],
     "two masters on equal priority": [(mastership, "choose", _master_among_equals)],
     "vms are created running": [(Hypervisor, "carry_out", _created_running)],
@@ -243,11 +249,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "a lease is shorter than a reformation": [
         (Lease, "confirm", lambda self, now, me, quorum, lease_ms: _confirm(self, now, me, quorum, 1500))
     ],
-    "a farewell counts though a vm is on its way": [
-        (member_reports, "incoming", lambda s, node: False),
-        (member_reports, "incoming", lambda s, node: False),
-        (member_reports, "incoming", lambda s, node: False),
-    ],
+    "a farewell counts though a vm is on its way": [(member_reports, "incoming", lambda s, node: False)],
     "a second copy of a vm that moves is not noticed": [
         (rogues, "by_hand", lambda s, instance, row, other: s.me not in row.holders and instance.state is not None),
     ],
@@ -273,10 +275,17 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
 SABOTAGES |= sabotages_ledger.SABOTAGES
 
 
+def _escaped(name: str, error: Exception) -> InvariantViolation:
+    """Fail if a sabotage no longer fits the function that it replaces. It would stop every core, and so seem to be detected."""
+    if isinstance(error, TypeError | AttributeError):
+        raise SystemExit(f"the sabotage itself is broken: {error!r}") from error
+    return escaped(name, error)
+
+
 @contextmanager
 def broken(name: str) -> Iterator[None]:
     """Run the core with this sabotage and without its own invariants: the checkers of the simulated world must detect it."""
-    patches = [*SABOTAGES[name], (pump, "check", lambda *_: None)]
+    patches = [*SABOTAGES[name], (pump, "check", lambda *_: None), (pump, "escaped", _escaped)]
     kept = [getattr(where, attribute) for where, attribute, _ in patches]
     for where, attribute, instead in patches:
         setattr(where, attribute, instead)

@@ -2,12 +2,13 @@
 
 from typing import Any
 
-from corolistener.engine import conf, speech
+from corolistener.confchange import apply
+from corolistener.engine import speech
 
 ENDLESS = 1 << 20
 
 
 MESSAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "long messages go in one piece": [(speech, name, ENDLESS) for name in ("SHORT_MOST", "BULK_MOST", "PACKET_MOST")],
-    "a pushed version rises by any step": [(conf, "STEP_MOST", 2**64)],
+    "a pushed version rises by any step": [(apply, "STEP_MOST", 2**64)],
 }

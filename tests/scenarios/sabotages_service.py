@@ -3,6 +3,7 @@
 from typing import Any
 
 from corolistener.core.mastership import ability, mastership, possible_holders, service_limits
+from corolistener.core.membership.facts import Facts
 from corolistener.core.membership.group import Group
 from corolistener.core.model.rows import Known
 from corolistener.core.state import State
@@ -20,8 +21,8 @@ def _over_by_time(s: State, node: NodeId, now: Instant) -> bool:
         s.holders.unattended = unattended
 
 
-def _first_is_a_takeover(s: State) -> None:
-    _choose(s)
+def _first_is_a_takeover(s: State) -> Facts:
+    yield from _choose(s)
     s.elected.first = NodeId(0)
 
 

@@ -8,12 +8,12 @@ import pytest
 from effects.conffiles import NODES, conf
 from effects.confstage import Corosync, unjudged
 
+from corolistener.confchange.apply import ConfigAction, config_id
 from corolistener.core.model import edits
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, TicketedAction, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.confdist import ConfigFile
-from corolistener.engine.conf import ConfigAction, config_id
 from corolistener.ids import NodeId, Ticket
 from corolistener.sim import conffile
 

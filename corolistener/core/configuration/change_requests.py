@@ -1,5 +1,6 @@
 """Operator requests that change corosync.conf, from the request to its answer."""
 
+from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.fencing import proofs
 from corolistener.core.membership.facts import MasterChanged, QuorumLost
@@ -20,7 +21,7 @@ from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import TEXT_MOST, Offer, Proposed, Refused, Stored, Unstored
-from corolistener.core.state import State
+from corolistener.core.protocol.open_requests import unreachable
 from corolistener.ids import Instant, NodeId, Ticket
 
 QUEUE_MOST = 16
@@ -44,54 +45,30 @@ def cause_of(change: Change) -> Cause:
             return Cause.DIVERGED
 
 
-def asked(s: State, event: ChangeAsked, now: Instant) -> None:
+def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     """Send an operator request to the master. Refuse it if there is no quorum or no master, or if its text is too long."""
-    if not s.quorate or s.elected.master is None:
-        why = "this partition has no quorum" if not s.quorate else "no node is master"
-        s.out.do(Answer(event.request, True, "no-master", (("why", f"{why}; nothing was changed"),)))
+    if refusal := unreachable(event.request, s.quorate, s.elected.master):
+        s.out.do(refusal)
         return
     if isinstance(event.change, PushText) and len(event.change.text) > TEXT_MOST:
         why = f"{len(event.change.text)} bytes are too many for a corosync.conf: {TEXT_MOST} at most"
         s.out.do(Answer(event.request, True, "refused", (("why", why),)))
         return
-    s.changes.requests[event.request] = Instant(now + s.config.timing.request_ms)
-    s.out.do(Multicast(Proposed(event.request, event.change)))
+    s.changes.requests.send(Proposed(event.request, event.change), Instant(now + s.config.timing.request_ms), s.out)
 
 
-def expire(s: State, now: Instant) -> None:
-    """Answer requests to which the master did not reply in time."""
-    for number in [number for number, until in s.changes.requests.items() if now >= until]:
-        answer(s, number, "timed-out", _unknown("no answer from the master in time"))
-
-
-def quorum_lost(s: State, fact: QuorumLost, now: Instant) -> None:
+def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Answer all waiting requests, because quorum was lost."""
-    orphaned(s, "quorum-lost", "quorum was lost")
+    s.changes.requests.abandon("quorum-lost", "quorum was lost", s.out)
 
 
-def master_changed(s: State, fact: MasterChanged, now: Instant) -> None:
+def master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) -> None:
     """Drop the offer of the former master, and answer all waiting requests."""
     s.changes.offer = None
-    orphaned(s, "master-changed", "the master has changed")
+    s.changes.requests.abandon("master-changed", "the master has changed", s.out)
 
 
-def orphaned(s: State, code: str, why: str) -> None:
-    """Answer all waiting requests with `code`: the master that handled them lost mastership and has forgotten them, even if it
-    is master again. Files that are already on disks are completed or withdrawn, but without a further answer."""
-    for number in list(s.changes.requests):
-        answer(s, number, code, _unknown(why))
-
-
-def _unknown(why: str) -> tuple[tuple[str, str], ...]:
-    return (("why", f"{why}; look at `corolistener config log` before asking again"),)
-
-
-def answer(s: State, number: int, code: str, fields: tuple[tuple[str, str], ...]) -> None:
-    if s.changes.requests.pop(number, None) is not None:
-        s.out.do(Answer(number, True, code, fields))
-
-
-def proposed(s: State, sender: NodeId, message: Proposed) -> None:
+def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.transaction.queue) >= QUEUE_MOST:
@@ -101,7 +78,7 @@ def proposed(s: State, sender: NodeId, message: Proposed) -> None:
     s.transaction.queue.append(Request(cause_of(message.change), message.change, sender, message.request))
 
 
-def prepared(s: State, ticket: Ticket, outcome: Outcome) -> Outcome:
+def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
     """Refuse an operator's file, or a rollback, that would lose quorum at the reload: everything would stop until the change is
     undone. A rollback does that if it brings back a removed node that is off. Refuse a file that omits a node that may run VMs:
     a new machine with the same node id would be taken for that node."""
@@ -121,13 +98,13 @@ def prepared(s: State, ticket: Ticket, outcome: Outcome) -> Outcome:
     return outcome
 
 
-def _costs_quorum(s: State, cluster: Cluster) -> str:
+def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return why the members would have no quorum with this file; '' if they would."""
     here, votes = _least_majority(s, cluster, s.in_force.nodes)
     return "" if 2 * here > votes else f"{here} of {votes} votes would be here then, and that is no quorum"
 
 
-def margin(s: State, cluster: Cluster) -> tuple[tuple[str, str], ...]:
+def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
     """Return the votes that are present and those that quorum needs, as fields of an answer, if the loss of one more vote would
     cost the quorum. A node that is the whole cluster has nothing to lose."""
     here, votes = _least_majority(s, cluster)
@@ -135,7 +112,7 @@ def margin(s: State, cluster: Cluster) -> tuple[tuple[str, str], ...]:
     return (("votes", str(here)), ("needed", str(needed))) if votes > 1 and here <= needed else ()
 
 
-def _least_majority(s: State, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
+def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
     """Return the votes of the members and all votes, for the list of nodes of which the members are the smallest majority, or
     no majority. (1, 1) if one vote of two is enough.
 
@@ -149,12 +126,12 @@ def _least_majority(s: State, cluster: Cluster, *more: tuple[NodeEntry, ...]) ->
     return min(counts, key=lambda count: 2 * count[0] - count[1])
 
 
-def refused(s: State, message: Refused) -> None:
+def refused(s: ConfigurationScope, message: Refused) -> None:
     if message.node == s.me:
-        answer(s, message.request, message.code, (("why", message.why),))
+        s.changes.requests.answer(message.request, message.code, (("why", message.why),), s.out)
 
 
-def offered(s: State, message: Offer) -> None:
+def offered(s: ConfigurationScope, message: Offer) -> None:
     s.changes.offer = message
     if message.asked_by == s.me and message.request in s.changes.requests:
         fields = (("stage", "offered"), ("version", str(message.config.version)))
@@ -164,21 +141,21 @@ def offered(s: State, message: Offer) -> None:
                 _progress(s, node, message.config, "stored", "")
 
 
-def stored(s: State, sender: NodeId, message: Stored) -> None:
+def stored(s: ConfigurationScope, sender: NodeId, message: Stored) -> None:
     peer = s.group.peers.get(sender)
     if peer is not None and peer.file != message.config:
         _progress(s, sender, message.config, "stored", "")
     s.group.stored(sender, message)
 
 
-def unstored(s: State, sender: NodeId, message: Unstored) -> None:
+def unstored(s: ConfigurationScope, sender: NodeId, message: Unstored) -> None:
     s.transaction.unstored(sender, message)
     _progress(s, sender, message.config, "not-stored", message.why)
     if sender != s.me:
         s.out.note(NoteCode.UNSTORED, node=sender, version=message.config.version, why=message.why)
 
 
-def _progress(s: State, node: NodeId, config: ConfigId, stage: str, why: str) -> None:
+def _progress(s: ConfigurationScope, node: NodeId, config: ConfigId, stage: str, why: str) -> None:
     offer = s.changes.offer
     if offer is not None and offer.config == config and offer.asked_by == s.me and offer.request in s.changes.requests:
         fields = (("stage", stage), ("node", str(node)), ("members", str(len(s.group.present))), ("why", why))

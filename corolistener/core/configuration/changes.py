@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.protocol.messages import Offer
+from corolistener.core.protocol.open_requests import OpenRequests
 from corolistener.ids import Instant, NodeId
 
 
@@ -49,11 +50,10 @@ class InForce:
 
 @dataclass(slots=True)
 class Changes:
-    """Changes of corosync.conf. `offer`: the one that members are storing. `requests`: numbers of the requests that this node's
-    operators made, and when each times out."""
+    """Changes of corosync.conf. `offer`: the one that members are storing. `requests`: those of this node's operators."""
 
     offer: Offer | None = None
-    requests: dict[int, Instant] = field(default_factory=dict)
+    requests: OpenRequests = field(default_factory=lambda: OpenRequests("config log"))
     highest_version: int = 0
     """The highest configuration version that was ever offered. No other text may get this version."""
     reload_at: Instant = Instant(0)

@@ -5,40 +5,41 @@ from dataclasses import replace
 from corolistener.core.configuration import change_requests
 from corolistener.core.configuration.changes import InForce, Probation, Rollback, WithdrawnFile
 from corolistener.core.configuration.local_file import Meaning, meaning
+from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
 from corolistener.core.model.edits import Restamp, RevertTo, SetPriorities
 from corolistener.core.model.priorities import swapped
-from corolistener.core.protocol.actions import ReloadConfig
+from corolistener.core.protocol.actions import Multicast, ReloadConfig
+from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Committed, Withdrawn
-from corolistener.core.state import State
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import Instant, NodeId, Ticket
 
 GIVE_UP_NEWER = 2
 WITHDRAW_TRIES = 6
 RELOAD_AGAIN_MS = 30_000
 
 
-def corosync_gone(s: State, fact: CorosyncGone, now: Instant) -> None:
+def corosync_gone(s: ConfigurationScope, fact: CorosyncGone, now: Instant) -> None:
     """Drop the offer and stop sending this node's file: without corosync no message is delivered."""
     s.changes.offer = None
     s.local_file.disconnected()
 
 
-def messages_lost(s: State, fact: MessagesLost, now: Instant) -> None:
+def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
     """Stop sending this node's file. Members that still need it request it again."""
     s.local_file.serving = None
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
     """Take the file in force and its nodelist from the formed view."""
     s.in_force.file, s.in_force.nodes = fact.formed.agreed, fact.formed.nodes
 
 
-def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
+def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
     """Roll back an operator's recent change, because it may have caused the loss of these nodes."""
     recent = s.changes.probation
     if recent is not None and now < recent.until and (nodes := tuple(n for n in fact.nodes if n not in recent.added)):
@@ -49,7 +50,7 @@ def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
         s.changes.probation = None
 
 
-def quorum_lost(s: State, fact: QuorumLost, now: Instant) -> None:
+def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Roll back an operator's newest change: it may have cost the quorum. Without a master, every node does this alone."""
     changes = (s.changes.rollback, s.changes.probation, _in_reload(s, now))
     recent = [each for each in changes if each is not None and now < each.until]
@@ -61,7 +62,7 @@ def quorum_lost(s: State, fact: QuorumLost, now: Instant) -> None:
     s.changes.rollback = s.changes.probation = None
 
 
-def _in_reload(s: State, now: Instant) -> Probation | None:
+def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
     """Return an operator's change that is stored here but not committed. The reload itself may have cost the quorum."""
     offer, mine = s.changes.offer, s.transaction
     until = Instant(now + s.config.timing.rollback_ms)
@@ -77,7 +78,7 @@ def _in_reload(s: State, now: Instant) -> Probation | None:
     return Probation(offer.config, offer.base, until)
 
 
-def configured(s: State, cluster: Cluster) -> None:
+def configured(s: ConfigurationScope, cluster: Cluster) -> None:
     """Take in this node's file after a change from outside. An administrator edited it, or `config pull` fetched it: the master
     decides whether it is newer."""
     if not s.local_file.found(cluster):
@@ -87,7 +88,7 @@ def configured(s: State, cluster: Cluster) -> None:
         s.in_force = InForce(cluster.id, cluster.nodes)
 
 
-def committed(s: State, sender: NodeId, message: Committed, now: Instant) -> None:
+def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: Instant) -> None:
     """Put the committed file into force. All members do this at the same position in the message order."""
     s.group.came_into_force(message)
     s.transaction.ended(message.config)
@@ -104,10 +105,10 @@ def committed(s: State, sender: NodeId, message: Committed, now: Instant) -> Non
     if message.asked_by == s.me:
         cluster = replace(s.local_file.cluster, nodes=message.nodes)
         fields = (("version", str(message.config.version)), *change_requests.margin(s, cluster))
-        change_requests.answer(s, message.request, "ok", fields)
+        s.changes.requests.answer(message.request, "ok", fields, s.out)
 
 
-def _forget_failed_rollback(s: State) -> None:
+def _forget_failed_rollback(s: ConfigurationScope) -> None:
     """Forget a rollback that did not happen when another change replaces the file: that would look like the rollback."""
     last, offer = s.changes.last_rollback, s.changes.offer
     if last is None or last.config != s.in_force.file or offer is None:
@@ -116,7 +117,7 @@ def _forget_failed_rollback(s: State) -> None:
         s.changes.last_rollback = None
 
 
-def withdrawn(s: State, message: Withdrawn, now: Instant) -> None:
+def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
     """Withdraw an offer. The file is void for a while: a node that is still removing it must not bring it back."""
     s.transaction.ended(message.config)
     s.changes.offer = None
@@ -124,10 +125,10 @@ def withdrawn(s: State, message: Withdrawn, now: Instant) -> None:
     s.out.note(NoteCode.WITHDRAWN, version=message.config.version, why=message.why)
     s.local_file.withdrawn(message.config, message.base, s.out)
     if message.asked_by == s.me:
-        change_requests.answer(s, message.request, "withdrawn", (("why", message.why),))
+        s.changes.requests.answer(message.request, "withdrawn", (("why", message.why),), s.out)
 
 
-def transaction(s: State, now: Instant) -> None:
+def transaction(s: ConfigurationScope, now: Instant) -> None:
     """Fetch the file that this node should have, and start the master's next change: first repairs, then the priority swap
     after a takeover, then operator requests."""
     offered = s.changes.offer.config.version if s.changes.offer is not None else 0
@@ -163,7 +164,7 @@ def transaction(s: State, now: Instant) -> None:
         s.out.do(ReloadConfig(s.out.ticket(), s.in_force.file))
 
 
-def _withdraw_again(s: State, now: Instant) -> None:
+def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
     """Retry to restore the previous file. After the last retry the withdrawn file is treated like any other file."""
     void = s.changes.withdrawn
     if void is None or now < void.until or s.local_file.file != void.config or s.local_file.busy:
@@ -175,13 +176,13 @@ def _withdraw_again(s: State, now: Instant) -> None:
     s.local_file.withdrawn(void.config, void.base, s.out)
 
 
-def _outdated(s: State) -> bool:
+def _outdated(s: ConfigurationScope) -> bool:
     """Return whether a member has the file in force, but its corosync runs an older one because it missed the reload."""
     here = (s.group.peers[node] for node in s.group.present)
     return any(0 < peer.running < s.in_force.file.version for peer in here if peer.file == s.in_force.file)
 
 
-def _goal(s: State, files: dict[NodeId, ConfigId]) -> ConfigId | None:
+def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | None:
     """Return the file that must replace this node's, or None: the offer, the file in force, or (master only) the newest."""
     own = s.local_file.file.version
     if s.changes.offer is not None and s.changes.offer.config.version > own:
@@ -194,12 +195,12 @@ def _goal(s: State, files: dict[NodeId, ConfigId]) -> ConfigId | None:
     return newest if newest.version > max(own, s.in_force.file.version) else None
 
 
-def _begin(s: State, request: Request) -> None:
+def _begin(s: ConfigurationScope, request: Request) -> None:
     version, here = s.changes.highest_version + 1, presence.called(s, s.me)
     s.transaction.begin(request, s.local_file.file, version, s.group.present, here, s.out)
 
 
-def _own(s: State, files: dict[NodeId, ConfigId], now: Instant) -> None:
+def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
     """Start a change that the cluster itself needs: a rollback, one file for all, or the priority swap after a takeover."""
     file, agreed = s.local_file.file, s.in_force.file
     if s.changes.withdrawn is not None and now < s.changes.withdrawn.until:
@@ -221,13 +222,35 @@ def _own(s: State, files: dict[NodeId, ConfigId], now: Instant) -> None:
             pass
 
 
-def _swap_priorities(s: State) -> None:
+def _swap_priorities(s: ConfigurationScope) -> None:
     """After a takeover, give the new master the highest priority, unless its service fails to start."""
     if s.elected.first == s.me:
         return  # the first master after a start is no takeover: nodes with a higher priority are only late
-    if s.duties.service.failures:
+    if s.duties.service_fails:
         return  # a node that returns may be able to run it
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:
             _begin(s, Request(Cause.TAKEOVER, SetPriorities(swap)))
+
+
+def report(s: ConfigurationScope) -> None:
+    """Report this node's file to the other members if it has changed."""
+    if s.me in s.group.peers and (stored := s.local_file.tell()) is not None:
+        s.out.do(Multicast(stored))
+
+
+def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Process the outcome of an action of the transaction. Return False if that transaction was abandoned."""
+    outcome = change_requests.prepared(s, ticket, outcome)
+    return s.transaction.finished(ticket, outcome, s.local_file, now, s.config.timing, s.out)
+
+
+def deadline(s: ConfigurationScope) -> list[Instant]:
+    """Return when `transaction` must run again: for a timeout, a retry or a reload."""
+    at = [s.transaction.retry_at if s.transaction.idle else s.transaction.deadline, *s.local_file.deadline()]
+    if s.changes.withdrawn is not None:
+        at.append(s.changes.withdrawn.until)
+    if s.role.acting:
+        at.append(s.changes.reload_at)
+    return at

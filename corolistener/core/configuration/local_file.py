@@ -14,7 +14,7 @@ from corolistener.core.protocol.actions import InstallConfig, Multicast, Prepare
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Stored, Text, Unstored, Wanted
-from corolistener.core.protocol.outbox import Out
+from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 ASK_AGAIN_MS = 2000
@@ -135,7 +135,7 @@ class LocalFile:
     def wanted(self, message: Wanted, out: Out) -> None:
         """Send the text to a member that requests it. One text in flight answers all requests until its delivery."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
-            self.serving, self.serve = self.file, out.ticket()
+            self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
             out.do(ReadConfig(self.serve, self.file))
 
     def text(self, message: Text, sender: NodeId, out: Out) -> None:
@@ -146,7 +146,7 @@ class LocalFile:
 
     def put(self, config: ConfigId, text: bytes, out: Out) -> None:
         """Write this text. No other write may be in flight."""
-        self.writing, self.install = config, out.ticket()
+        self.writing, self.install = config, out.ticket(Owner.LOCAL_FILE)
         out.do(InstallConfig(self.install, config, text))
 
     def withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
@@ -155,20 +155,20 @@ class LocalFile:
             self._take_back(config, base, out)
 
     def _take_back(self, config: ConfigId, base: ConfigId, out: Out) -> None:
-        self.withdraw, self.back = out.ticket(), (config, base)
+        self.withdraw, self.back = out.ticket(Owner.LOCAL_FILE), (config, base)
         out.do(WithdrawConfig(self.withdraw, config, base))
 
     def roll_back_alone(self, base: ConfigId, members: tuple[NodeId, ...], out: Out) -> None:
         """Undo an administrator's change that cost the quorum. Without a master, every node writes the same bytes itself."""
         out.note(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
-        self.reload_alone, self.alone = True, out.ticket()
+        self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
     def restamp(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
         """Raise the file's version if corosync runs with a higher one. `version` must never have been used."""
         if self.running > self.file.version and not self.busy and self.alone is None and now >= self.restamp_at:
             self.restamp_at = Instant(now + RESTAMP_AGAIN_MS)
-            self.reload_alone, self.alone = False, out.ticket()
+            self.reload_alone, self.alone = False, out.ticket(Owner.LOCAL_FILE)
             out.do(PrepareConfig(self.alone, self.file, version, Restamp(), members))
 
     def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:

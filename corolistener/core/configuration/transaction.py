@@ -16,7 +16,7 @@ from corolistener.core.protocol.actions import Multicast, PrepareConfig, ReloadC
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Committed, Offer, Refused, Unstored, Withdrawn
-from corolistener.core.protocol.outbox import Out
+from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 RELOAD_TRIES = 3
@@ -96,7 +96,7 @@ class Transaction:
     def begin(self, request: Request, agreed: ConfigId, version: int, members: tuple[NodeId, ...], here: str, out: Out) -> None:
         """Start a transaction: compute the text of `request.change` from the agreed file. `here`: the name of this node."""
         self.request, self.base, self.here = request, agreed, here
-        self.stage, self.ticket = Stage.PREPARING, out.ticket()
+        self.stage, self.ticket = Stage.PREPARING, out.ticket(Owner.TRANSACTION)
         assert request.change is not None
         out.do(PrepareConfig(self.ticket, agreed, version, request.change, members))
 
@@ -142,7 +142,7 @@ class Transaction:
         if (self.asked & set(files)) - stored - set(self.refusals) and now < self.deadline:
             return
         if quorum.holds(stored) and not (self.refused and self.request is not None and self.request.operators):
-            self.stage, self.ticket = Stage.RELOADING, out.ticket()
+            self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
         whys = "; ".join(f"node {n}: {why}" for n, why in sorted(self.refusals.items()) if n not in stored) or "no answer"
@@ -202,7 +202,7 @@ class Transaction:
         self.reloads += 1
         done = outcome.result is Result.DONE
         if not done and self.reloads < RELOAD_TRIES and outcome.result is not Result.FAILED:
-            self.ticket = out.ticket()
+            self.ticket = out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
         if not done:

@@ -2,22 +2,38 @@
 
 from corolistener.core.fencing import proofs, start_grace
 from corolistener.core.fencing.evidence import Attempt
+from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Proven
 from corolistener.core.protocol.actions import Fence, Spare, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
+from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 WHY_MOST = 300
 """Maximum length, in characters, of an agent's last words that are sent to the members."""
 
-# -- fence agents
+
+def proceed(s: FencingScope, now: Instant) -> None:
+    """Cancel the agents of nodes that are back. On the master, use agents on lost nodes, except in a panic."""
+    spare_returned(s)
+    if not s.role.acting:
+        s.fencing.stop_waiting()
+    elif s.replica.ledger.panic is None:
+        fence_lost(s, now)
 
 
-def fence_lost(s: State, now: Instant) -> None:
+def deadline(s: FencingScope) -> list[Instant]:
+    """Return when an agent may be used or retried, and when corosync must have confirmed its success."""
+    attempts = s.fencing.attempts.values()
+    at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
+    at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
+    return [*at, *s.fencing.spared.values(), *start_grace.deadline(s)]
+
+
+def fence_lost(s: FencingScope, now: Instant) -> None:
     care, fencing, ledger = s.config.care, s.fencing, s.replica.ledger
     if ProofKind.AGENT not in care.proofs:
         return
@@ -33,18 +49,18 @@ def fence_lost(s: State, now: Instant) -> None:
         if attempt.done_at is not None:
             _judge(s, node, attempt, now)
         elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
-            attempt.boot, attempt.ticket, attempt.spared = ledger.known[node].boot, s.out.ticket(), False
+            attempt.boot, attempt.ticket, attempt.spared = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
             s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
             s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
 
 
-def _proves(s: State, node: NodeId) -> bool:
+def _proves(s: FencingScope, node: NodeId) -> bool:
     """Return whether there is evidence about this node that the settings accept: then no agent is needed."""
     seen, boot = s.fencing.evidence.get(node), s.replica.ledger.known[node].boot
     return seen is not None and seen.boot == boot and seen.kind in proofs.accepted(s, node)
 
 
-def spare_returned(s: State) -> None:
+def spare_returned(s: FencingScope) -> None:
     """Cancel fence agents that work on a node that is back. Their proof is no longer needed, and the node would have to boot
     again. A node that boots faster than its agent works would otherwise be switched off again and again."""
     for node, attempt in sorted(s.fencing.attempts.items()):
@@ -54,7 +70,7 @@ def spare_returned(s: State) -> None:
             s.out.do(Spare(s.out.ticket(), node))
 
 
-def _judge(s: State, node: NodeId, attempt: Attempt, now: Instant) -> None:
+def _judge(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> None:
     """Accept the success of a fence agent when corosync has lost the node too. If corosync does not lose it in time, retry."""
     assert attempt.done_at is not None
     if node not in s.group.ring_nodes:
@@ -66,14 +82,14 @@ def _judge(s: State, node: NodeId, attempt: Attempt, now: Instant) -> None:
         _again(s, attempt, now)
 
 
-def _again(s: State, attempt: Attempt, now: Instant) -> None:
+def _again(s: FencingScope, attempt: Attempt, now: Instant) -> None:
     timing = s.config.timing
     attempt.done_at = None
     attempt.failures += 1
     attempt.retry_at = Instant(now + timing.pause_ms(attempt.failures))
 
 
-def fenced(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def fenced(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Process the outcome of a fence agent. Return False for any other ticket. Success proves nothing if the node is back."""
     node, attempt = next(((n, each) for n, each in s.fencing.attempts.items() if each.ticket == ticket), (NodeId(0), None))
     if attempt is None:
@@ -91,23 +107,23 @@ def fenced(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     return True
 
 
-def unfenced(s: State) -> tuple[tuple[NodeId, str], ...]:
+def unfenced(s: FencingScope) -> tuple[tuple[NodeId, str], ...]:
     """Return the lost nodes that this node's agents could not switch off, with the last words of the agents."""
     return tuple((node, each.why[-WHY_MOST:]) for node, each in sorted(s.fencing.attempts.items()) if each.why)
 
 
-def resisting(s: State) -> set[NodeId]:
+def resisting(s: FencingScope) -> set[NodeId]:
     """Return the lost nodes that a fence agent of any member could not switch off."""
     return {lost for peer in s.group.peers.values() for lost, _ in peer.unfenced}
 
 
-def last_words(s: State, node: NodeId) -> str:
+def last_words(s: FencingScope, node: NodeId) -> str:
     """Return what a fence agent of any member has last said about this lost node, with the member's name; '' for nothing."""
     told = ((member, why) for member, peer in sorted(s.group.peers.items()) for lost, why in peer.unfenced if lost == node)
     return next((f"{presence.called(s, member)}: {why}" for member, why in told), "")
 
 
-def in_flight(s: State, node: NodeId) -> bool:
+def in_flight(s: FencingScope, node: NodeId) -> bool:
     """Return whether a fence agent of this node works on `node`. Until it has ended, `node` must not be readmitted."""
     attempt = s.fencing.attempts.get(node)
     return attempt is not None and attempt.ticket is not None

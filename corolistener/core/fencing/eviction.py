@@ -4,38 +4,38 @@ A member must not be fenced, so the VMs that are placed on it would wait for a r
 lost, a fence agent, its watchdog or an operator can prove that it runs nothing (safety.md, "The argument", 6)."""
 
 from corolistener.core.fencing import agents
+from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.config import Unreconciled
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.protocol.actions import KillNode, Until
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 
-def outdated(s: State, node: NodeId) -> list[Report]:
+def outdated(s: FencingScope, node: NodeId) -> list[Report]:
     """Return the node's instances of VMs placed elsewhere, except suspended rogue ones: those are not ours to destroy."""
     instances, rows = s.group.peers[node].inventory.instances, s.replica.ledger.placements
     placed = [(each, rows[each.vm.name]) for each in instances if each.vm.name in rows]
     return [each for each, row in placed if node not in row.holders and not (each.rogue and each.state is VmState.SUSPENDED)]
 
 
-def may_be_ended(s: State, node: NodeId) -> bool:
+def may_be_ended(s: FencingScope, node: NodeId) -> bool:
     """Return whether the others have quorum without `node`, and no fence agent or operator (maintenance) works on it."""
     others = [other for other in s.group.present if other != node]
     spared = node in s.replica.ledger.maintenance or agents.in_flight(s, node)
     return node != s.me and s.quorum.holds(others) and s.replica.ledger.panic is None and not spared
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Log the members that are quarantined, because their state no longer agrees with the cluster."""
     for node, peer in fact.formed.peers.items():
         if peer.disallowed:
             s.out.note(NoteCode.DISALLOWED, node=node, epoch=fact.formed.epoch)
 
 
-def end(s: State, now: Instant) -> None:
+def end(s: FencingScope, now: Instant) -> None:
     """Evict a member that had enough time to clean up. Evict only one at a time, because the ring changes after that."""
     if not s.role.acting or s.config.care.disallowed is Unreconciled.HOLD:
         s.fencing.unreconciled.clear()
@@ -53,6 +53,6 @@ def end(s: State, now: Instant) -> None:
             return
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: FencingScope) -> list[Instant]:
     """Return when each member with outdated instances has had enough time to clean up."""
     return [Instant(since + s.config.timing.reconcile_ms) for since in s.fencing.unreconciled.values()]

@@ -1,8 +1,9 @@
 """Proofs about lost nodes: what counts, from when on, and what this node knows. Rules: safety.md, "The argument", 5."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from corolistener.core.fencing.kinds import KINDS
 from corolistener.core.model.config import ProofKind, Timing
 from corolistener.core.model.rows import Known, Proven
 from corolistener.ids import Instant, NodeId, Ticket
@@ -90,50 +91,40 @@ class Fencing:
 
 def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
     """Return how many ms after its loss a node has suspended everything or was reset; None if this kind proves neither."""
-    suspended = known.lease_ms + known.grace_ms + timing.margin_ms
-    match kind:
-        case ProofKind.WATCHDOG:
-            return suspended + known.watchdog_ms if known.watchdog_ms else None
-        case ProofKind.SUSPEND:
-            return suspended
-        case ProofKind.FAREWELL | ProofKind.AGENT | ProofKind.OPERATOR:
-            pass
-    return None
+    return KINDS[kind].deadline_ms(known, timing)
+
+
+def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
+    """Return when an observation counts as a proof."""
+    return Instant(fencing.gone[seen.node] + KINDS[seen.kind].delay_ms(known))
+
+
+def _expected(
+    node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
+) -> Iterator[tuple[Instant, Proven]]:
+    """Yield the accepted proofs about the newest known boot of a node, each with the time from which it counts."""
+    if node not in fencing.gone:
+        return
+    seen = fencing.evidence.get(node)
+    if seen is not None and seen.boot == known.boot and seen.kind in accepted:
+        yield believed_at(seen, known, fencing), seen
+    if not exclusive:
+        return  # the lost node may have quorum too, so time proves nothing
+    for kind, rules in KINDS.items():
+        waits = deadline_ms(kind, known, timing)
+        if kind in accepted and waits is not None and (node in fencing.alive or not rules.needs_daemon):
+            yield Instant(fencing.gone[node] + waits), Proven(node, known.boot, kind)
 
 
 def proof(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing, now: Instant
 ) -> Proven | None:
-    """Return the first accepted proof about the newest known boot of a node, or None. `fencing.gone` must contain the node."""
-    seen = fencing.evidence.get(node)
-    if seen is not None and seen.boot == known.boot and seen.kind in accepted and now >= believed_at(seen, known, fencing):
-        return seen
-    for kind in (ProofKind.WATCHDOG, ProofKind.SUSPEND):
-        waits = deadline_ms(kind, known, timing)
-        trusted = kind is ProofKind.WATCHDOG or node in fencing.alive
-        if kind in accepted and exclusive and waits is not None and trusted and now >= fencing.gone[node] + waits:
-            return Proven(node, known.boot, kind)
-    return None
-
-
-def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
-    """Return when this evidence counts. Operators may confirm the wrong machine, or confirm before they switch it off. So their
-    confirmation counts only when a node with a working daemon would have released everything by itself."""
-    early = seen.kind is ProofKind.OPERATOR
-    return Instant(fencing.gone[seen.node] + (known.lease_ms + known.grace_ms if early else 0))
+    """Return the first proof about a node that counts now, or None."""
+    return next((found for at, found in _expected(node, known, fencing, accepted, exclusive, timing) if now >= at), None)
 
 
 def proof_due(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
 ) -> Instant | None:
-    """Return when the next proof is due, by a deadline or by evidence that does not count yet; None if none is expected."""
-    waits = [
-        each
-        for kind in accepted
-        if (each := deadline_ms(kind, known, timing)) is not None and (kind is ProofKind.WATCHDOG or node in fencing.alive)
-    ]
-    due = [Instant(fencing.gone[node] + min(waits))] if waits and exclusive and node in fencing.gone else []
-    seen = fencing.evidence.get(node)
-    if seen is not None and seen.kind in accepted and node in fencing.gone:
-        due.append(believed_at(seen, known, fencing))
-    return min(due, default=None)
+    """Return when the first proof about a node counts; None if no proof is expected."""
+    return min((at for at, _ in _expected(node, known, fencing, accepted, exclusive, timing)), default=None)

@@ -1,6 +1,7 @@
 """Proofs about lost nodes, and the obligations of the cluster while a proof is missing."""
 
-from corolistener.core.fencing import evidence, start_grace
+from corolistener.core.fencing import evidence, kinds, start_grace
+from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, ViewFormed
@@ -10,25 +11,24 @@ from corolistener.core.model.rows import Proven
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Confirm
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 REMIND_MS = 60_000
 
 
-def out_of_sight(s: State) -> tuple[NodeId, ...]:
+def out_of_sight(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that may have VMs, even VMs that are shut down: an operator may want to start one elsewhere."""
     return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.here(s, node)))
 
 
-def owed(s: State) -> tuple[NodeId, ...]:
+def owed(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that may have VMs that should run. The cluster must still start these VMs elsewhere."""
     ledger = s.replica.ledger
     gone = [node for node in ledger.at if not presence.here(s, node)]
     return tuple(sorted(node for node in gone if any(ledger.placements[name].on for name in ledger.at[node])))
 
 
-def count_absence(s: State, now: Instant) -> None:
+def count_absence(s: FencingScope, now: Instant) -> None:
     """Record since when each absent node with VMs is out of sight. Only a member of the primary view can know that."""
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
@@ -43,7 +43,7 @@ def count_absence(s: State, now: Instant) -> None:
 # -- proofs
 
 
-def new_proofs(s: State, now: Instant) -> tuple[Proven, ...]:
+def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the proofs that exist but are not in the ledger yet."""
     found, ledger, wanted = [], s.replica.ledger, {*owed(s), *s.fencing.requested}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
@@ -60,24 +60,19 @@ def new_proofs(s: State, now: Instant) -> tuple[Proven, ...]:
     return tuple(found)
 
 
-def accepted(s: State, node: NodeId) -> tuple[ProofKind, ...]:
-    """Return the kinds of proof that count about this lost node.
-
-    `suspend` relies on the node's daemon to suspend the VMs there. It is no proof while a VM is on its way to the node, because
-    the VM may arrive after that daemon has left.
-    """
-    proofs = s.config.care.accepted(s.replica.ledger.known[node].weak)
-    return tuple(kind for kind in proofs if kind is not ProofKind.SUSPEND) if member_reports.incoming(s, node) else proofs
+def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
+    """Return the kinds of proof that count about this lost node."""
+    return kinds.accepted(s.config.care, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
 
 
-def _remind(s: State, node: NodeId, now: Instant) -> None:
+def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log every minute that VMs wait for a proof, because nothing starts them without one."""
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.tell(f"owed-{node}", NoteCode.OWED, node=node, vms=vms, minutes=minute)
 
 
-def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
+def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
     """Start the deadlines after which the lost nodes are proven off. A node whose daemon left earlier may be restarting
     corosync, so fence agents wait for it."""
     for node in fact.nodes:
@@ -88,19 +83,19 @@ def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
             s.fencing.spared[node] = Instant(fact.pending[node] + s.config.timing.restart_ms)
 
 
-def lease_expired(s: State, fact: LeaseExpired, now: Instant) -> None:
+def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
     """Restart all deadlines: from now on nodes may come and go without the knowledge of this node."""
     s.fencing.blind()
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Restart all deadlines if this node was not in the former view, because it does not know what happened there."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
     s.fencing.met = fact.formed.met
 
 
-def farewell(s: State, fact: NodeLeft, now: Instant) -> None:
+def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. It counts only if the node has reported all of its
     instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
@@ -108,7 +103,7 @@ def farewell(s: State, fact: NodeLeft, now: Instant) -> None:
         s.fencing.evidence[sender] = Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}")
 
 
-def _at_rest(s: State, node: NodeId, inventory: Inventory) -> bool:
+def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
     """Return whether the node has no VMs in the ledger, or reports a complete inventory where all of them are suspended."""
     rows = s.replica.ledger
     if not rows.at.get(node):
@@ -117,8 +112,19 @@ def _at_rest(s: State, node: NodeId, inventory: Inventory) -> bool:
     return inventory.complete and all(each.state is VmState.SUSPENDED for each in mine)
 
 
-def confirmed(s: State, message: Confirm, now: Instant) -> None:
+def confirmed(s: FencingScope, message: Confirm, now: Instant) -> None:
     """Record an operator's confirmation that a node is off. Ignore it if the node is present."""
     if not presence.here(s, message.node) and message.node not in s.group.ring_nodes:
         s.fencing.evidence[message.node] = Proven(message.node, message.boot, ProofKind.OPERATOR, message.by)
         s.fencing.gone.setdefault(message.node, now)
+
+
+def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
+    """Return when proofs are due, and when the next reminders about missing proofs are due."""
+    at: list[Instant | None] = []
+    for node, since in s.fencing.gone.items():
+        known = s.replica.ledger.known.get(node)
+        if known is not None and s.replica.ledger.proven(node) is None:
+            at.append(evidence.proof_due(node, known, s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing))
+            at.append(Instant(since + ((now - since) // REMIND_MS + 1) * REMIND_MS))
+    return at

@@ -12,14 +12,14 @@ Rule: safety.md, "Rules that attacks on the running system added", 16."""
 from collections.abc import Iterable
 
 from corolistener.core.fencing.evidence import Awaited
+from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 LIVES_MOST = 5
 
 
-def wait(s: State, owed: Iterable[NodeId], now: Instant) -> None:
+def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
     """Start or extend the wait for each node in `owed` that was not met. The caller must have a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
@@ -35,11 +35,11 @@ def wait(s: State, owed: Iterable[NodeId], now: Instant) -> None:
         awaited.alive = alive
 
 
-def _alive(s: State, node: NodeId) -> bool:
+def _alive(s: FencingScope, node: NodeId) -> bool:
     return node in s.group.ring_nodes or node in s.fencing.linked
 
 
-def over(s: State, node: NodeId, now: Instant) -> bool:
+def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether fence agents may be used on this node: a member has seen it, or the wait is over. Log the wait if not."""
     if left_ms(s, node, now) == 0:
         s.out.told.pop(f"awaited-{node}", None)
@@ -48,7 +48,7 @@ def over(s: State, node: NodeId, now: Instant) -> bool:
     return False
 
 
-def left_ms(s: State, node: NodeId, now: Instant) -> int:
+def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return for how many ms fence agents still wait for this node; 0 if they do not wait."""
     awaited = s.fencing.awaited.get(node)
     if node in s.fencing.met or s.config.timing.start_grace_ms == 0:
@@ -58,6 +58,6 @@ def left_ms(s: State, node: NodeId, now: Instant) -> int:
     return max(0, awaited.until - now)
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: FencingScope) -> list[Instant]:
     """Return when the waits end. Each pass extends the wait for a node that shows signs of life, so these times can change."""
     return [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]

@@ -12,7 +12,7 @@ from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadD
 from corolistener.core.protocol.events import Defined, DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Definition, Lacking
-from corolistener.core.protocol.outbox import Out
+from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 TEXT_MOST = 256 * 1024
@@ -118,7 +118,7 @@ class DefinitionStore:
         keys, most = (together, WRITE_MOST) if together else (list(self.unwritten), 1)
         own = [] if self.untold.isdisjoint(self.unwritten) else [key for key in keys if key in self.untold]
         many = (own + [key for key in keys[:most] if key not in self.untold])[:most]
-        ticket, texts = out.ticket(), {key: self.unwritten.pop(key) for key in many}
+        ticket, texts = out.ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
         self.writing[ticket] = texts
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
@@ -167,7 +167,7 @@ class DefinitionStore:
             return
         ready = sorted((self.untold & self.have) - self.on_its_way - set(self.reading.values()))
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:
-            self.reading[ticket := out.ticket()] = key
+            self.reading[ticket := out.ticket(Owner.DEFINITIONS)] = key
             out.do(ReadDefinition(ticket, *key))
         for message, at in list(self.failed.values()):
             if now >= at:

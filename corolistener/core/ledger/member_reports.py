@@ -1,12 +1,12 @@
 """This module decides what members' reports about their VMs prove."""
 
+from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, same_term
-from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 
 
-def report_of(s: State, name: VmName, node: NodeId) -> Report | None:
+def report_of(s: LedgerScope, name: VmName, node: NodeId) -> Report | None:
     """Return the member's report of its instance of this VM; None if it has no instance or is not in the view."""
     peer, row = s.group.peers.get(node), s.replica.ledger.placements.get(name)
     if peer is None:
@@ -14,7 +14,7 @@ def report_of(s: State, name: VmName, node: NodeId) -> Report | None:
     return peer.inventory.by_name.get(name) if row is None else peer.inventory.instance_of(row.vm)
 
 
-def knows(s: State, name: VmName, node: NodeId) -> bool:
+def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:
     """Return True if the member knew the VM's current row when it sent its last report.
 
     The index alone does not prove this: reports from an earlier term, or from a Hello, are older than all rows of this term.
@@ -26,19 +26,19 @@ def knows(s: State, name: VmName, node: NodeId) -> bool:
     return same_term(at, here) and at.index >= s.replica.changed.get(name, 0)
 
 
-def complete(s: State, node: NodeId) -> bool:
+def complete(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member reports every instance on it. A member without a hypervisor and without rows has none."""
     peer = s.group.peers[node]
     return peer.inventory.complete or not (peer.hypervisor or s.replica.ledger.at.get(node))
 
 
-def incoming(s: State, node: NodeId) -> bool:
+def incoming(s: LedgerScope, node: NodeId) -> bool:
     """Return True if a VM may be moving to this node."""
     ledger = s.replica.ledger
     return any(ledger.placements[name].to == node for name in ledger.moving)
 
 
-def released(s: State, row: Placed, node: NodeId) -> bool:
+def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
     """Return True if the member reports no instance of the VM, and will create none while this row is in force."""
     peer, name = s.group.peers.get(node), row.vm.name
     if peer is None or node not in s.group.present or peer.disallowed or not peer.inventory.complete:
@@ -49,12 +49,12 @@ def released(s: State, row: Placed, node: NodeId) -> bool:
     return bool(row.to or row.frozen) or not row.on or (given_up and node == row.node)
 
 
-def free(s: State, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
+def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
     """Return True if the node has nothing of the VM: by its own report, or because it is in `lost` (proven to run nothing)."""
     return node in lost or released(s, row, node)
 
 
-def vacant(s: State, row: Placed) -> bool:
+def vacant(s: LedgerScope, row: Placed) -> bool:
     """Return True if the VM was shut down and no member has an instance or a definition of it. Its name is free then."""
     if row.on or row.to or row.frozen or not released(s, row, row.node):
         return False

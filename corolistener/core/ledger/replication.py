@@ -9,14 +9,14 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from corolistener.core.ledger import witnesses
+from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
-from corolistener.core.model.config import Timing
 from corolistener.core.model.rows import EMPTY, Known, Rows, Version, same_term
 from corolistener.core.protocol.actions import Multicast, Record
 from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Append, Term
-from corolistener.core.state import State
+from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 NOTHING = Version()
@@ -24,7 +24,7 @@ TEXTS_MS = 3000
 """How long rows wait for new definitions. A request is answered within milliseconds. It is sent again after 2 s."""
 
 
-def recalled(s: State, event: LedgerRecalled) -> None:
+def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     """Load the replica from the disk. This node has no other copy."""
     s.replica.ledger.take(event.rows)
     s.replica.sure = frozenset(s.replica.ledger.known)
@@ -36,19 +36,19 @@ def recalled(s: State, event: LedgerRecalled) -> None:
         s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
 
 
-def majority(s: State) -> int:
+def majority(s: LedgerScope) -> int:
     """Return the votes that form a majority, 0 if unknown. A quorum device does not count, because it has no disk."""
     device = max(s.quorum.device, s.quorum.offered)
     return (s.quorum.expected - device) // 2 + 1 if s.quorum.expected else 0
 
 
-def enough(s: State, nodes: Collection[NodeId]) -> bool:
+def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     """Return True if these nodes have a majority of all votes: every majority, now and later, includes one of them."""
     votes = sum(s.quorum.votes.get(node, 0) for node in nodes)
     return 0 < majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
 
 
-def told(s: State, nodes: Collection[NodeId]) -> bool:
+def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     """Return True if every committed change is on the disk of one of these nodes, because the others have no majority.
     Half of the votes is enough if their number is even."""
     device = max(s.quorum.device, s.quorum.offered)
@@ -56,12 +56,12 @@ def told(s: State, nodes: Collection[NodeId]) -> bool:
     return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
 
 
-def stable(s: State) -> int:
+def stable(s: LedgerScope) -> int:
     """Return the committed index in this term; -1 if not even the term's opening is committed."""
     return s.replica.reached
 
 
-def count(s: State) -> None:
+def count(s: LedgerScope) -> None:
     """Update the committed index after acknowledgements or votes have changed."""
     replica = s.replica
     if not replica.open:
@@ -78,34 +78,34 @@ def count(s: State) -> None:
             return
 
 
-def ring_left(s: State, fact: RingLeft, now: Instant) -> None:
+def ring_left(s: LedgerScope, fact: RingLeft, now: Instant) -> None:
     """Close the replica. A member opens the next term when a view is formed."""
     s.replica.close()
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
     """Close the replica. On the same ring, the new view may have another master."""
     s.replica.close()
 
 
-def corosync_gone(s: State, fact: CorosyncGone, now: Instant) -> None:
+def corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
     """Close the replica, and forget the messages in flight."""
     s.replica.close()
     s.definitions.lost()
 
 
-def messages_lost(s: State, fact: MessagesLost, now: Instant) -> None:
+def messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
     """Allow a lost opening or change to be sent again, and send lost definitions again."""
     s.replica.opening, s.replica.proposing = None, False
     s.definitions.lost()
 
 
-def votes_changed(s: State, fact: VotesChanged, now: Instant) -> None:
+def votes_changed(s: LedgerScope, fact: VotesChanged, now: Instant) -> None:
     """Update the committed index: other nodes may form a majority now."""
     count(s)
 
 
-def firm(s: State, name: VmName, upto: int) -> bool:
+def firm(s: LedgerScope, name: VmName, upto: int) -> bool:
     """Return True if this VM's row is committed. `upto`: the committed index in this term."""
     return upto >= s.replica.changed.get(name, 0)
 
@@ -113,7 +113,7 @@ def firm(s: State, name: VmName, upto: int) -> bool:
 # -- delivered
 
 
-def heartbeat_delivered(s: State, sender: NodeId, stored: Version) -> None:
+def heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
     if stored > s.replica.acks.get(sender, NOTHING):
         s.replica.acks[sender] = stored
         if sender != s.me and stored > s.replica.heard.get(sender, NOTHING):
@@ -121,7 +121,7 @@ def heartbeat_delivered(s: State, sender: NodeId, stored: Version) -> None:
         count(s)
 
 
-def term_delivered(s: State, sender: NodeId, message: Term) -> None:
+def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     """Open a new term: all members of this view continue from the version that the message names.
 
     Proofs about present members are removed. The announcements in their Hellos become rows of the ledger.
@@ -154,7 +154,7 @@ def term_delivered(s: State, sender: NodeId, message: Term) -> None:
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
 
-def _announced(s: State) -> tuple[Known, ...]:
+def _announced(s: LedgerScope) -> tuple[Known, ...]:
     """Return the announcements in this view's Hellos that the ledger does not have."""
     found = []
     for node in s.group.present:
@@ -164,7 +164,7 @@ def _announced(s: State) -> tuple[Known, ...]:
     return tuple(found)
 
 
-def append_delivered(s: State, sender: NodeId, message: Append) -> bool:
+def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
     """Apply the master's change. Return False if it has no effect, because another message came first."""
     replica = s.replica
     if sender == s.me:
@@ -191,7 +191,7 @@ def append_delivered(s: State, sender: NodeId, message: Append) -> bool:
 # -- sent and written
 
 
-def propose(s: State, rows: Rows) -> None:
+def propose(s: LedgerScope, rows: Rows) -> None:
     """Send the master's next change; only one is in flight at a time. The first change marks the ledger as owned.
     It follows a committed term, so every later majority knows that term and its owner."""
     s.replica.proposing = True
@@ -200,19 +200,19 @@ def propose(s: State, rows: Rows) -> None:
     s.out.do(Multicast(Append(s.replica.version, rows)))
 
 
-def may_propose(s: State) -> bool:
+def may_propose(s: LedgerScope) -> bool:
     """Return True if the term's opening is committed: then every later majority knows this term and opens a higher one."""
     return s.role.acting and s.group.settled and not s.replica.proposing and stable(s) >= 0
 
 
-def keep(s: State, now: Instant) -> None:
+def keep(s: LedgerScope, now: Instant) -> None:
     """Open a term if this node must do so, exchange definitions, and write changes that are not on the disk."""
     _open(s, now)
     _shelve(s, now)
     _write(s, now)
 
 
-def _shelve(s: State, now: Instant) -> None:
+def _shelve(s: LedgerScope, now: Instant) -> None:
     """Send definitions to the members, and request those that rows name and this node does not have."""
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:
@@ -228,7 +228,7 @@ def _shelve(s: State, now: Instant) -> None:
         definitions.ask(wanted, s.group.present, s.me, now, s.out)
 
 
-def _open(s: State, now: Instant) -> None:
+def _open(s: LedgerScope, now: Instant) -> None:
     replica, group = s.replica, s.group
     if replica.open or replica.opening == group.line or not group.settled or s.me not in group.peers:
         return
@@ -249,14 +249,14 @@ def _open(s: State, now: Instant) -> None:
     s.out.do(Multicast(term))
 
 
-def _write(s: State, now: Instant) -> None:
+def _write(s: LedgerScope, now: Instant) -> None:
     replica = s.replica
     if not replica.behind or now < replica.retry_at:
         return
     replica.texts_first = not replica.naming.isdisjoint(s.definitions.unwritten) or _texts_come(s, now)
     if replica.texts_first:
         return
-    ticket = s.out.ticket()
+    ticket = s.out.ticket(Owner.REPLICA)
     replica.writing = ticket, replica.version
     rows, heard = Rows.together(replica.unwritten), tuple(replica.heard.items())
     s.out.do(Record(ticket, replica.version, rows, replica.whole, heard))
@@ -264,7 +264,7 @@ def _write(s: State, now: Instant) -> None:
     replica.whole = False
 
 
-def _texts_come(s: State, now: Instant) -> bool:
+def _texts_come(s: LedgerScope, now: Instant) -> bool:
     """Return whether to wait for definitions that rows name for the first time.
 
     A member that has just joined did not receive them. If it acknowledged such a row at once, the row could be committed while
@@ -282,7 +282,7 @@ def _texts_come(s: State, now: Instant) -> bool:
     return replica.texts_until is not None
 
 
-def written(s: State, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing) -> bool:
+def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Handle the end of a ledger write; return False for other tickets. After a failure, everything is written again."""
     replica = s.replica
     if replica.writing is None or replica.writing[0] != ticket:
@@ -296,11 +296,11 @@ def written(s: State, ticket: Ticket, outcome: Outcome, now: Instant, timing: Ti
     replica.nothing_unwritten()
     replica.to_write(replica.ledger.rows())
     replica.whole = True
-    replica.retry_at = Instant(now + timing.pause_ms(replica.failures))
+    replica.retry_at = Instant(now + s.config.timing.pause_ms(replica.failures))
     s.out.note(NoteCode.NOT_RECORDED, why=outcome.why or outcome.result.value, tries=replica.failures)
     return True
 
 
-def deadline(s: State) -> Instant | None:
+def deadline(s: LedgerScope) -> Instant | None:
     replica = s.replica
     return (replica.texts_until or replica.retry_at) if replica.behind else None

@@ -26,6 +26,7 @@ present data (`corolistener recover --ledger`)."""
 from collections import defaultdict
 from collections.abc import Callable, Collection
 
+from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import doubts
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import Version
@@ -33,15 +34,14 @@ from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import LedgerAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import OpenLedger
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 NOTHING = Version()
-Enough = Callable[[State, Collection[NodeId]], bool]
+Enough = Callable[[LedgerScope, Collection[NodeId]], bool]
 """A condition for a set of nodes: `enough` or `told` of core/ledger/replication."""
 
 
-def heard(s: State) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
+def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
     """Return the versions that other nodes have stored, for the Hello. Grouped by version, because most nodes have the same."""
     nodes = defaultdict[Version, list[NodeId]](list)
     for node, version in s.replica.heard.items():
@@ -49,7 +49,7 @@ def heard(s: State) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
     return tuple((version, tuple(sorted(nodes[version]))) for version in sorted(nodes))
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
     """Log the doubted members of a new view. A doubted node remembers its doubt until it has received the whole ledger.
     A stranger does not, because it is a stranger only among these members."""
     aliens = _strangers(s)
@@ -61,7 +61,7 @@ def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
             s.tell(f"doubted-{node}", NoteCode.LEDGER_WENT_BACK, node=node, why=why)
 
 
-def versions(s: State) -> dict[NodeId, Version]:
+def versions(s: LedgerScope) -> dict[NodeId, Version]:
     """Return the ledger version of each member, `NOTHING` for a doubted member.
     If an operator has requested to open the ledger, only strangers get `NOTHING`."""
     peers, trusted = s.group.peers, s.replica.trusted
@@ -70,7 +70,7 @@ def versions(s: State) -> dict[NodeId, Version]:
     return {node: peers[node].ledger if node in believed else NOTHING for node in s.group.present}
 
 
-def obstacle(s: State, enough: Enough, told: Enough) -> str:
+def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
     """Return why these members must not open the ledger; '' if they may.
     `enough` tests for a majority of all votes, `told` for a node in common with every majority."""
     found, aliens = versions(s), _strangers(s)
@@ -89,7 +89,7 @@ def obstacle(s: State, enough: Enough, told: Enough) -> str:
     return f"the nodes that remember the ledger ({_names(witnesses) or 'none'}) are no majority{others}"
 
 
-def _begun_only(s: State) -> bool:
+def _begun_only(s: LedgerScope) -> bool:
     """Return True if all nodes are present and no ledger has ever had a change, only a first term that did not reach all nodes.
     No other node can know more, so a node without a ledger counts too."""
     present, peers = set(s.group.present), s.group.peers
@@ -98,12 +98,12 @@ def _begun_only(s: State) -> bool:
     return all_here and not s.replica.ledger.placements and not any(peers[node].owned for node in present)
 
 
-def _strangers(s: State) -> dict[NodeId, str]:
+def _strangers(s: LedgerScope) -> dict[NodeId, str]:
     there = {node: s.group.peers[node] for node in s.group.present}
     return doubts.strangers({node: peer.owner for node, peer in there.items()}, any(peer.owned for peer in there.values()))
 
 
-def _new(s: State, node: NodeId) -> bool:
+def _new(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member was never in a view with this ledger: the ledger's `known` rows name all that were."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
 
@@ -112,7 +112,7 @@ def _names(nodes: Collection[NodeId]) -> str:
     return ", ".join(map(str, nodes))
 
 
-def asked(s: State, event: LedgerAsked, enough: Enough, told: Enough) -> None:
+def asked(s: LedgerScope, event: LedgerAsked, enough: Enough, told: Enough) -> None:
     """Handle an operator request to open the ledger with the data of the present members."""
     why = ""
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
@@ -126,7 +126,7 @@ def asked(s: State, event: LedgerAsked, enough: Enough, told: Enough) -> None:
     s.out.do(Answer(event.request, done=True, code="refused" if why else "ok", fields=(("why", why),) if why else ()))
 
 
-def ordered(s: State, message: OpenLedger) -> None:
+def ordered(s: LedgerScope, message: OpenLedger) -> None:
     """Apply the operator request. It counts only in the ring in which it was made, and only until the view changes."""
     if message.ring == s.group.ring and s.group.settled and not s.replica.open:
         s.replica.trusted = True

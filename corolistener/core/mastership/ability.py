@@ -4,11 +4,11 @@ The daemon probes directories, device and hook before they are needed. A problem
 becomes eligible again after a much longer time without a problem, so an unstable disk moves the master only once."""
 
 from corolistener.core.fencing import agents
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Probed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Able
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 UNABLE_MS = 10_000
@@ -17,7 +17,7 @@ WHY_MOST = 200
 """Maximum length, in characters, of the reason that is sent to the members."""
 
 
-def probed(s: State, event: Probed, now: Instant) -> None:
+def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
     """Record the newest probe. A problem in a process's first probe counts at once: no restart may make a node eligible."""
     ability, why = s.ability, "; ".join(event.problems)[:WHY_MOST]
     if not ability.looked and why:
@@ -29,7 +29,7 @@ def probed(s: State, event: Probed, now: Instant) -> None:
         ability.unable = why
 
 
-def proceed(s: State, now: Instant) -> None:
+def proceed(s: MastershipScope, now: Instant) -> None:
     """Apply a probe result that has lasted long enough, and report a change to the members."""
     ability = s.ability
     due = _due(s)
@@ -44,13 +44,13 @@ def proceed(s: State, now: Instant) -> None:
         s.out.do(Multicast(able))
 
 
-def delivered(s: State, sender: NodeId, message: Able) -> None:
+def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
     """Record that a member cannot take the duties of a master, or can take them again, and what its fence agents say."""
     if s.group.able(sender, message.why, message.unfenced) and message.why:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 
 
-def _due(s: State) -> Instant | None:
+def _due(s: MastershipScope) -> Instant | None:
     """Return when the newest probe result takes effect, unless a later probe contradicts it."""
     ability = s.ability
     if bool(ability.found) is bool(ability.unable):
@@ -58,6 +58,6 @@ def _due(s: State) -> Instant | None:
     return Instant(ability.since + (UNABLE_MS if ability.found else ABLE_AGAIN_MS))
 
 
-def deadline(s: State) -> Instant | None:
+def deadline(s: MastershipScope) -> Instant | None:
     """Return when `proceed` must run again."""
     return _due(s)

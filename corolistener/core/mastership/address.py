@@ -2,19 +2,19 @@
 
 from collections.abc import Iterator
 
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.protocol.actions import AnnounceAddress, DropAddress, Until
 from corolistener.core.protocol.events import AddressAppeared, AddressConflict, AddressGone, DeviceCame
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.state import State
 from corolistener.ids import Instant
 
 REMEMBERED_MS = 24 * 3_600_000
 """An administrator must still see in the morning that another program added the cloud IP in the night."""
 
 
-def heard(s: State, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant) -> None:
+def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant) -> None:
     duty = s.duties.address
     match event:
         case AddressGone():
@@ -34,21 +34,21 @@ def heard(s: State, event: AddressGone | AddressAppeared | DeviceCame | AddressC
                 announce(s)
 
 
-def appeared(s: State, now: Instant) -> Iterator[tuple[str, int, int]]:
+def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
     """Yield the devices on which other programs have put the cloud IP lately: (device, number of times, ms since the last)."""
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last
 
 
-def configured(s: State, old: CloudAddress | None) -> None:
+def configured(s: MastershipScope, old: CloudAddress | None) -> None:
     """Drop the former cloud IP if the settings have another one now."""
     if old is not None and old != s.config.cloud and s.duties.address.had is not False:
         s.out.do(DropAddress(s.out.ticket(), old, Reason.CONFIGURED))
         s.duties.address.ticket, s.duties.address.had = None, False
 
 
-def announce(s: State) -> None:
+def announce(s: MastershipScope) -> None:
     """Announce the cloud IP to the neighbours in the network. The action may start only before the lease ends."""
     if s.config.cloud is not None and s.lease.ends is not None:
         until = Until(s.group.ring, s.lease.ends)

@@ -7,8 +7,8 @@ searches for a fault at night would not find it otherwise."""
 
 from dataclasses import dataclass
 
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.ids import NodeId
 
 DEFAULT = "default"
@@ -28,7 +28,7 @@ class Difference:
         return f"{self.setting} is {self.there} there and {self.here} here"
 
 
-def differences(s: State) -> tuple[Difference, ...]:
+def differences(s: MastershipScope) -> tuple[Difference, ...]:
     """Return the differences to all members, by node and setting. A member that reports no settings is older and is skipped."""
     here = dict(s.config.relied_on)
     found = []
@@ -41,7 +41,7 @@ def differences(s: State) -> tuple[Difference, ...]:
     return tuple(found)
 
 
-def say(s: State) -> None:
+def say(s: MastershipScope) -> None:
     """Log the differences of each member once, and again when they change."""
     by_node: dict[NodeId, list[str]] = {}
     for each in differences(s):

@@ -153,6 +153,10 @@ class Duties:
         return all(duty.had is False and duty.ticket is None for duty in self.visible())
 
     @property
+    def service_fails(self) -> bool:
+        return self.service.failures > 0
+
+    @property
     def nothing_serves(self) -> bool:
         """Nothing is held that prevents another node from being master. A lock file on a read-only file system cannot be
         removed, but it affects only this node. Its removal is retried, and no other node waits for it."""

@@ -6,23 +6,25 @@ from corolistener.core.mastership import address, differences, duties, duty_acti
 from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.mastership.election import Candidate
 from corolistener.core.mastership.role import Elected
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model.config import CloudAddress, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
+from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.state import State
 from corolistener.core.vms import departure, image_locks, unlisted, watchdog
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import Instant, NodeId, Ticket
 
 FAREWELL_MS = 2000
 NO_ADDRESS = CloudAddress("", 0, "")
 
 
-def candidates(s: State) -> tuple[Candidate, ...]:
+def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     """Return the members whose daemon is present, as candidates for the election. A master whose file was edited by hand,
     without a new version, stays master: it gives the file a new version."""
     found = []
@@ -34,7 +36,7 @@ def candidates(s: State) -> tuple[Candidate, ...]:
     return tuple(found)
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Take the master from the formed view. If this node is the acting master, it announces the cloud IP again."""
     formed = fact.formed
     s.elected = Elected(formed.database, formed.master, formed.starting, formed.first)
@@ -43,17 +45,17 @@ def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
         address.announce(s)
 
 
-def corosync_gone(s: State, fact: CorosyncGone, now: Instant) -> None:
+def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
     """Clear the master: without a group there is no election."""
     s.elected.master = None
 
 
-def messages_lost(s: State, fact: MessagesLost, now: Instant) -> None:
+def messages_lost(s: MastershipScope, fact: MessagesLost, now: Instant) -> None:
     """Make this node send `Released` again, because the first message may be lost."""
     s.role.released = None
 
 
-def choose(s: State) -> Facts:
+def choose(s: MastershipScope) -> Facts:
     """Elect the master. A master whose daemon is being restarted stays master."""
     if not s.group.settled or s.elected.master in s.group.pending:
         return
@@ -79,11 +81,11 @@ def choose(s: State) -> Facts:
         _tell(s, standing)
 
 
-def _returning(s: State) -> tuple[NodeEntry | None, ...]:
+def _returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     return tuple(s.entry(node) for node in s.group.pending)
 
 
-def _tell(s: State, standing: tuple[Candidate, ...]) -> None:
+def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
     view = s.view()
     differences.say(s)
     s.tell("view", NoteCode.VIEW, ring=view.ring, members=",".join(str(node) for node in view.members))
@@ -105,12 +107,12 @@ def _tell(s: State, standing: tuple[Candidate, ...]) -> None:
         s.out.told.pop("replica", None)
 
 
-def here(s: State) -> bool:
+def here(s: MastershipScope) -> bool:
     """Return whether another reachable node may hold the service. If quorum is not exclusive, absent nodes count too."""
     return any(since is None or not s.quorum.exclusive for node, since in s.holders.possible.items() if node != s.me)
 
 
-def over(s: State, node: NodeId, now: Instant) -> bool:
+def over(s: MastershipScope, node: NodeId, now: Instant) -> bool:
     """Return whether a node can no longer run the service: it is out of sight, and a proof exists or the wait is over."""
     since = s.holders.possible[node]
     if since is None:
@@ -118,14 +120,14 @@ def over(s: State, node: NodeId, now: Instant) -> bool:
     return proven(s, node) or (s.quorum.exclusive and node not in s.holders.unattended and now >= vacated(s, node, since))
 
 
-def vacated(s: State, node: NodeId, since: Instant) -> Instant:
+def vacated(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
     """Return when a node that is out of sight since `since` has released the service. The longer time counts: the one from this
     node's settings, or the one that the other node announced."""
     known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.vacated_ms
     return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
 
 
-def waits(s: State) -> list[Instant]:
+def waits(s: MastershipScope) -> list[Instant]:
     """Return when the waits for former masters end, and when a reminder about an unattended one is due."""
     out = {node: since for node, since in s.holders.possible.items() if since is not None and node != s.me}
     remind_ms = proofs.REMIND_MS
@@ -135,18 +137,18 @@ def waits(s: State) -> list[Instant]:
     return at
 
 
-def proven(s: State, node: NodeId) -> bool:
+def proven(s: MastershipScope, node: NodeId) -> bool:
     """Return whether a committed proof shows that a lost node runs nothing any more."""
     kept = s.replica.ledger.proven(node) is not None and not presence.here(s, node)
     return kept and replication.stable(s) >= s.replica.version.index
 
 
-def cleared(s: State, now: Instant) -> bool:
+def cleared(s: MastershipScope, now: Instant) -> bool:
     """Return whether no former master can still run the service."""
     return all(over(s, node, now) for node in s.holders.possible if node != s.me)
 
 
-def may_act(s: State, now: Instant) -> bool:
+def may_act(s: MastershipScope, now: Instant) -> bool:
     """Return whether this node may act as master: it is elected, and has quorum and a lease. To start acting, it also needs a
     settled view, and no other reachable node may still hold the service."""
     return (
@@ -159,7 +161,7 @@ def may_act(s: State, now: Instant) -> bool:
     )
 
 
-def act(s: State, now: Instant) -> None:
+def act(s: MastershipScope, now: Instant) -> None:
     """Start or stop acting as master. Leave the adopting mode when it is clear which node is master."""
     acting = may_act(s, now)
     if s.mode is Mode.ADOPTING and (acting or _decided(s, now)):
@@ -182,7 +184,7 @@ def act(s: State, now: Instant) -> None:
     s.out.note(NoteCode.ROLE, role="slave" if s.quorate else "none", reason=s.why_not.value)
 
 
-def _decided(s: State, now: Instant) -> bool:
+def _decided(s: MastershipScope, now: Instant) -> bool:
     """Return whether this node is clearly not master, or the time to find out is over."""
     if s.adopt_until is not None and now >= s.adopt_until:
         return True
@@ -191,7 +193,7 @@ def _decided(s: State, now: Instant) -> bool:
     return s.quorate and s.group.settled and s.elected.master not in (None, s.me)
 
 
-def fulfil(s: State, now: Instant) -> None:
+def fulfil(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose held state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
@@ -215,7 +217,7 @@ def fulfil(s: State, now: Instant) -> None:
         s.out.note(NoteCode.PHASE, phase=phase.value)
 
 
-def _tell_waiting(s: State, waits: bool, now: Instant) -> None:
+def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
     """Log which nodes the service waits for: the remaining ms, or the minutes so far if only a proof can end the wait."""
     others = [node for node in sorted(s.holders.possible) if node != s.me]
     silent = [node for node in others if node in s.holders.unattended]
@@ -230,9 +232,9 @@ def _tell_waiting(s: State, waits: bool, now: Instant) -> None:
         s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
-def _take_up(s: State, duty: Duty, wish: bool, now: Instant) -> None:
+def _take_up(s: MastershipScope, duty: Duty, wish: bool, now: Instant) -> None:
     reason = Reason.RETRIED if duty.failures and duty.toward == wish else s.why_not
-    ticket = s.out.ticket()
+    ticket = s.out.ticket(Owner.DUTIES)
     address = s.config.cloud or NO_ADDRESS
     if wish:
         assert s.lease.ends is not None
@@ -252,7 +254,7 @@ def _take_up(s: State, duty: Duty, wish: bool, now: Instant) -> None:
     s.out.do(action)
 
 
-def say(s: State, now: Instant) -> None:
+def say(s: MastershipScope, now: Instant) -> None:
     """Send what other members wait for: duties were released, a returned node is readmitted, or this node leaves."""
     held = not s.duties.nothing_serves
     if s.mode is Mode.LEAVING:
@@ -275,18 +277,18 @@ def say(s: State, now: Instant) -> None:
         _admit(s)
 
 
-def _blind(s: State) -> bool:
+def _blind(s: MastershipScope) -> bool:
     """Return whether all duties are released, but the ledger has VMs here that this node cannot see without a hypervisor."""
     return s.duties.nothing_held and not s.config.care.hypervisor and bool(s.replica.ledger.at.get(s.me))
 
 
-def _believed_to_hold(s: State) -> bool:
+def _believed_to_hold(s: MastershipScope) -> bool:
     """Return whether other members wait for this node to release its duties, and it has not sent `Released` in this view."""
     peer = s.group.peers.get(s.me)
     return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.line
 
 
-def _admit(s: State) -> None:
+def _admit(s: MastershipScope) -> None:
     if s.replica.ledger.panic is not None:
         return
     for node, peer in sorted(s.group.peers.items()):
@@ -296,7 +298,7 @@ def _admit(s: State) -> None:
             s.out.do(Multicast(Verdict(node, peer.incarnation)))
 
 
-def _reconciled(s: State, node: NodeId) -> bool:
+def _reconciled(s: MastershipScope, node: NodeId) -> bool:
     """Return whether a node has destroyed its instances of VMs that are placed elsewhere, and no fence agent works on it."""
     if agents.in_flight(s, node):
         return False
@@ -305,7 +307,7 @@ def _reconciled(s: State, node: NodeId) -> bool:
     return not eviction.outdated(s, node) and replication.stable(s) >= 0
 
 
-def _leave(s: State, now: Instant) -> None:
+def _leave(s: MastershipScope, now: Instant) -> None:
     if not s.group.joined or (s.role.farewell_at is not None and now >= s.role.farewell_at):
         s.mode = Mode.LEFT
         s.out.do(Leave())
@@ -314,8 +316,23 @@ def _leave(s: State, now: Instant) -> None:
         s.out.do(Multicast(Farewell()))
 
 
-def forget(s: State, now: Instant) -> None:
+def forget(s: MastershipScope, now: Instant) -> None:
     """Remove nodes that can no longer run the service. Only a member of the primary view can know that."""
     if s.quorate and s.standing.epoch == s.group.line:
         for node in [node for node in s.holders.possible if node != s.me and over(s, node, now)]:
             del s.holders.possible[node]
+
+
+def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the outcome of a duty's action. Return False if a newer action has replaced it."""
+    for duty in s.duties.all():
+        if duty.end(ticket, outcome, now, s.config.timing):
+            duty_actions.tell(duty, outcome, now, s.out)
+            return True
+    return False
+
+
+def deadline(s: MastershipScope) -> list[Instant | None]:
+    """Return when adopting ends, when a duty is retried, and when the wait for a former master ends."""
+    retries = [duty.deadline(duty.toward) for duty in s.duties.all()]
+    return [s.adopt_until if s.mode is Mode.ADOPTING else None, *retries, *(waits(s) if s.role.acting else ())]

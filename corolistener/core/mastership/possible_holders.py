@@ -1,5 +1,6 @@
 """Possible holders (`claims`): nodes that may still run the service, reachable or not."""
 
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership.facts import (
     CorosyncGone,
     DaemonAbsent,
@@ -11,11 +12,10 @@ from corolistener.core.membership.facts import (
 )
 from corolistener.core.membership.formation import Formed
 from corolistener.core.model.view import Epoch
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 
-def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
+def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
     """Start the wait for lost nodes. If a daemon may be restarting, the wait starts when the time for its restart is over."""
     for node in fact.nodes:
         if node in s.holders.possible:
@@ -25,7 +25,7 @@ def nodes_lost(s: State, fact: NodesLost, now: Instant) -> None:
     _need_proofs(s)
 
 
-def daemon_absent(s: State, fact: DaemonAbsent, now: Instant) -> None:
+def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
     """Mark a possible holder as unattended: the node is in the ring, but no daemon there can stop the service."""
     if s.holders.possible.get(fact.node, now) is None:
         s.holders.unattended.add(fact.node)
@@ -33,26 +33,26 @@ def daemon_absent(s: State, fact: DaemonAbsent, now: Instant) -> None:
         s.holders.absent.add(fact.node)
 
 
-def _need_proofs(s: State) -> None:
+def _need_proofs(s: MastershipScope) -> None:
     """With a database, treat all possible holders that are out of sight as unattended. A primary is promoted only after a proof
     that the former one runs no more: elapsed time is not enough, because its clients may still write to it."""
     if s.config.serving.promotes:
         s.holders.unattended |= {node for node, since in s.holders.possible.items() if since is not None and node != s.me}
 
 
-def released(s: State, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
+def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
     """Remove a node that no longer runs the service."""
     s.holders.unattended.discard(fact.node)
     if s.holders.possible.pop(fact.node, 0) != 0:
         s.holders.former = fact.node
 
 
-def corosync_gone(s: State, fact: CorosyncGone, now: Instant) -> None:
+def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
     """Start the wait for all possible holders: without corosync no node can be reached."""
     s.holders.possible = {node: now if since is None else since for node, since in s.holders.possible.items()}
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Take the possible holders from the formed view. A possible holder is unattended if it was declared absent, or if it
     served before and is now in the ring without its daemon."""
     formed = fact.formed
@@ -67,7 +67,7 @@ def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
     _need_proofs(s)
 
 
-def _claims(s: State, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
+def _claims(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
     """Return since when each possible holder is out of sight: None if reachable, now if this node did not see the loss."""
     saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
     claims: dict[NodeId, Instant | None] = {}
@@ -77,7 +77,7 @@ def _claims(s: State, formed: Formed, now: Instant) -> dict[NodeId, Instant | No
     return claims
 
 
-def primary_view_joined(s: State, fact: PrimaryViewJoined, now: Instant) -> None:
+def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
     """Add all absent nodes as possible holders if the members that remember former views have no quorum: the absent nodes may
     have served in a view that is unknown here. An acting master adds none."""
     present = set(s.group.present)

@@ -4,11 +4,11 @@ The other nodes start the service `lease + grace` after they lost sight of this 
 if an orderly stop takes longer."""
 
 from corolistener.core.ledger import replication
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import admission
 from corolistener.core.model.config import Timing
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Known
-from corolistener.core.state import State
 from corolistener.ids import Instant
 
 
@@ -17,19 +17,19 @@ def may_last_ms(known: Known) -> int:
     return max(known.grace_ms, known.stop_ms)
 
 
-def believed(s: State) -> None:
+def believed(s: MastershipScope) -> None:
     """Accept a longer time only once the committed ledger has it, because the other nodes wait for the time they know."""
     longest = may_last_ms(admission.announced(s))
     if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.stable(s)):
         s.role.serves_ms = longest
 
 
-def shorten(s: State) -> None:
+def shorten(s: MastershipScope) -> None:
     """Accept a shorter time at once, because the other nodes will soon wait only that long."""
     s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.announced(s)))
 
 
-def recalled(s: State) -> None:
+def recalled(s: MastershipScope) -> None:
     """Use at most the time of the former process: the other nodes use it until this process is admitted."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
@@ -41,7 +41,7 @@ def orderly_ms(serves_ms: int, timing: Timing) -> int:
     return serves_ms - (timing.grace_ms - timing.orderly_ms)
 
 
-def bound(s: State, planned: bool, now: Instant) -> None:
+def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
     """Set the time limit for an orderly stop of the service. A planned handover waits for a clean stop. Without the lease the
     time counts from the end of the lease, even if this process noticed that end later."""
     if s.role.acting or s.duties.service.had is False:
@@ -56,11 +56,11 @@ def bound(s: State, planned: bool, now: Instant) -> None:
         s.role.kill_at = at
 
 
-def overdue(s: State, now: Instant) -> bool:
+def overdue(s: MastershipScope, now: Instant) -> bool:
     """Return whether the time for an orderly stop of the service is over."""
     return s.role.kill_at is not None and now >= s.role.kill_at and s.mode is not Mode.ADOPTING
 
 
-def deadline(s: State) -> Instant | None:
+def deadline(s: MastershipScope) -> Instant | None:
     """Return when the service must be killed."""
     return s.role.kill_at if not s.duties.service.hard else None

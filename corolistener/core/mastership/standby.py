@@ -3,18 +3,19 @@
 The action is repeated, because only a comparison with the primary shows whether the data has diverged. It fails until the new
 master's server accepts writes."""
 
+from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
+from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, Ticket
 
 PATIENT_TIMES = 8
 """A new primary may need about a minute. If it is not there after 8 attempts, that is logged."""
 
 
-def replicas(s: State) -> tuple[str, ...]:
+def replicas(s: MastershipScope) -> tuple[str, ...]:
     """Return the addresses of the other members with a replica of the database."""
     if not s.config.serving.promotes:
         return ()
@@ -22,7 +23,7 @@ def replicas(s: State) -> tuple[str, ...]:
     return tuple(entry.address for entry in entries if entry is not None and entry.replication is not False)
 
 
-def proceed(s: State, now: Instant) -> None:
+def proceed(s: MastershipScope, now: Instant) -> None:
     """Make this node's server follow the master's, unless this node may still have to stop a primary."""
     me, master = s.entry(s.me), s.elected.master
     primary = s.entry(master) if master not in (None, s.me) else None
@@ -32,11 +33,11 @@ def proceed(s: State, now: Instant) -> None:
         return
     if s.standby.due(primary.id, now):
         address = s.config.cloud.ip if s.config.cloud is not None else primary.address
-        ticket = s.standby.begin(primary.id, s.out.ticket())
+        ticket = s.standby.begin(primary.id, s.out.ticket(Owner.STANDBY))
         s.out.do(FollowDatabase(ticket, address, me.name or str(s.me)))
 
 
-def finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record how the action ended. Return False if the ticket is not the action's."""
     if ticket != s.standby.ticket:
         return False

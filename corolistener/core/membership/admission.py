@@ -1,28 +1,28 @@
 """Admission checks that the ledger has what this node announces. Only then may this node use a longer lease."""
 
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Known
-from corolistener.core.state import State
 from corolistener.ids import Instant
 
 
-def may_run_vms(s: State, now: Instant) -> bool:
+def may_run_vms(s: MembershipScope, now: Instant) -> bool:
     """Return True if VMs may continue to run on this node."""
     return s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
 
 
-def announced(s: State) -> Known:
+def announced(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off else s.watchdog.timeout_ms
     stop_ms = s.config.serving.announced_ms
     return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.care.weak, stop_ms)
 
 
-def known(s: State, upto: int) -> bool:
+def known(s: MembershipScope, upto: int) -> bool:
     """Return True if the term is committed (`upto` >= 0) and its ledger has this node's current announcement."""
     return upto >= 0 and s.group.settled and s.me in s.group.peers and s.replica.ledger.known.get(s.me) == announced(s)
 
 
-def admitted(s: State, upto: int) -> bool:
+def admitted(s: MembershipScope, upto: int) -> bool:
     """Return True if the announcement is `known` and this node is not quarantined."""
     return known(s, upto) and not s.group.peers[s.me].disallowed

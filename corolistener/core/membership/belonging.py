@@ -3,14 +3,14 @@
 Rule: safety.md, "Rules that attacks on the running system added", 21. If corosync was started with another file, such as a
 sample, the disk has the real cluster's corosync.conf, settings and ledger, but the ring is not the real cluster's."""
 
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.protocol.events import Running
-from corolistener.core.state import State
 from corolistener.ids import NodeId
 
 MEND = "systemctl restart corosync"
 
 
-def foreign(s: State) -> str:
+def foreign(s: MembershipScope) -> str:
     """Return why the running corosync does not match the file, and the repair command; '' if it matches or is unknown."""
     runs = s.recount.runs
     if runs is None:
@@ -25,6 +25,6 @@ def foreign(s: State) -> str:
     return ""
 
 
-def _may_have(s: State, runs: Running, address: str) -> bool:
+def _may_have(s: MembershipScope, runs: Running, address: str) -> bool:
     """Return True if the address matches, or may be changing because corosync has another version of the file."""
     return not address or address in runs.addresses or runs.version != s.local_file.file.version

@@ -1,13 +1,13 @@
 """This module tracks whether the ring delivers this node's messages."""
 
 from corolistener.core.membership.facts import Facts, MessagesLost
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.protocol.events import SendingLost, Speaking
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 
-def carried(s: State, event: SendingLost | Speaking, now: Instant) -> Facts:
+def carried(s: MembershipScope, event: SendingLost | Speaking, now: Instant) -> Facts:
     """Handle news about messages in flight: a part of a long message has arrived, or messages were lost."""
     if isinstance(event, Speaking):
         s.group.spoke[event.node] = now
@@ -15,14 +15,14 @@ def carried(s: State, event: SendingLost | Speaking, now: Instant) -> Facts:
         yield from sending_lost(s)
 
 
-def sending_lost(s: State) -> Facts:
+def sending_lost(s: MembershipScope) -> Facts:
     """Handle the loss of all messages in flight. The next round collects their content again."""
     s.group.sent = s.lease.in_flight = None
     yield MessagesLost()
     s.out.hello = True
 
 
-def notice_stall(s: State, now: Instant) -> None:
+def notice_stall(s: MembershipScope, now: Instant) -> None:
     """Log once when the ring stops delivering, and once when it recovers: no other log entry explains why the lease ends."""
     lease = s.lease
     if lease.stalled:
@@ -32,3 +32,10 @@ def notice_stall(s: State, now: Instant) -> None:
     elif lease.in_flight is not None and (at := lease.stalls_at(s.config.timing.stalled_ms)) is not None and now >= at:
         lease.stalled = True
         s.out.note(NoteCode.RING_STALLED, ring=s.group.ring, since_ms=now - lease.in_flight)
+
+
+def bad_message(s: MembershipScope, sender: NodeId, why: str) -> None:
+    """Count an invalid message. Only counts 1, 2, 4, 8 … are logged, so that a flood does not fill the log."""
+    count = s.bad[sender] = s.bad.get(sender, 0) + 1
+    if count & (count - 1) == 0:
+        s.out.note(NoteCode.PEER_MESSAGE, node=sender, count=count, why=why)

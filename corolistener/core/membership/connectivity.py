@@ -6,13 +6,15 @@ for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node
 starts corosync again when the node could be in the ring, or when the others have no quorum without it (decisions/0021)."""
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
+from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import rank
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.link_events import LinksSurveyed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
+from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 PATIENCE_MS = 5000
@@ -23,19 +25,19 @@ blocked although the other node answers on another port, and each return costs a
 SHOWN_MOST = 3
 
 
-def wanted(s: State) -> bool:
+def wanted(s: MembershipScope) -> bool:
     """Return whether this node needs to know who hears whom."""
     return s.mode is Mode.RUNNING and s.lease.ends is None and len(s.in_force.nodes) > 2
 
 
-def surveyed(s: State, event: LinksSurveyed) -> None:
+def surveyed(s: MembershipScope, event: LinksSurveyed) -> None:
     """Take a new survey, and log the pairs of nodes that must hear each other."""
     s.connectivity.links = dict(event.links)
     for one, other, third in broken_pairs(s.connectivity.links)[:SHOWN_MOST]:
         s.tell(f"link {one} {other}", NoteCode.LINK_MISSING, node=one, other=other, by=third)
 
 
-def reconcile(s: State, now: Instant) -> None:
+def reconcile(s: MembershipScope, now: Instant) -> None:
     """Stop corosync here while the others need it, and start it again."""
     mine = s.connectivity
     if s.lease.ends is not None:
@@ -47,23 +49,23 @@ def reconcile(s: State, now: Instant) -> None:
     if mine.out:
         if not obstructs and (now >= _returns_at(mine) or not _quorum(s, _ring(s, _without(s.me, mine.links)))):
             s.out.note(NoteCode.COROSYNC_STARTED)
-            mine.starting = s.out.ticket()
+            mine.starting = s.out.ticket(Owner.CONNECTIVITY)
             s.out.do(StartCorosync(mine.starting))
         return
     mine.since = (mine.since or now) if obstructs else None
     if mine.since is not None and now >= mine.since + PATIENCE_MS:
         s.out.note(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _ring(s, mine.links))))
-        mine.stopping = s.out.ticket()
+        mine.stopping = s.out.ticket(Owner.CONNECTIVITY)
         s.out.do(StopCorosync(mine.stopping))
 
 
-def _obstructs(s: State) -> bool:
+def _obstructs(s: MembershipScope) -> bool:
     """Return whether others can form a lasting ring with quorum, and this node is heard there but cannot be in it."""
     links, ring = s.connectivity.links, _ring(s, s.connectivity.links)
     return s.me not in ring and _quorum(s, ring) and any(hear(links, s.me, node) for node in ring)
 
 
-def _ring(s: State, links: Links) -> tuple[NodeId, ...]:
+def _ring(s: MembershipScope, links: Links) -> tuple[NodeId, ...]:
     return lasting_ring(links, [entry.id for entry in rank(s.in_force.nodes)])
 
 
@@ -71,12 +73,12 @@ def _without(me: NodeId, links: Links) -> Links:
     return {node: [each for each in heard if each != me] for node, heard in links.items() if node != me}
 
 
-def _quorum(s: State, ring: tuple[NodeId, ...]) -> bool:
+def _quorum(s: MembershipScope, ring: tuple[NodeId, ...]) -> bool:
     """Return whether these nodes have a majority of all votes."""
     return bool(s.quorum.wholes) and all(whole.kept(ring) for whole in s.quorum.wholes)
 
 
-def finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take the result of a stop or start of corosync. Return False if the ticket belongs to another room."""
     mine = s.connectivity
     if ticket not in (mine.stopping, mine.starting):
@@ -96,10 +98,10 @@ def finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
 
 def _returns_at(mine: Connectivity) -> Instant:
     """Return when corosync may be started again if the other nodes have quorum."""
-    return Instant((mine.stopped_at or 0) + min(RETURN_MOST_MS, RETURN_MS * 2 ** (mine.stops - 1)))
+    return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).pause_ms(mine.stops))
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: MembershipScope) -> list[Instant]:
     """Return when corosync may need a stop or a start."""
     mine = s.connectivity
     at = [Instant(mine.since + PATIENCE_MS)] if mine.since is not None else []

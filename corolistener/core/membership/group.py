@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import FIRST
+from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, Epoch, RingId
@@ -50,10 +51,12 @@ class Group:
     """When a part of a long message last arrived from each node. That message may be its Hello, or its Hello may follow."""
     line: Epoch = Epoch()
     formed_once: bool = False
-    counted: tuple[object, tuple[NodeId, ...]] = ((), ())
-    """Cache of `present`: its inputs and its value. Every step reads it, and it seldom changes."""
-    filed: tuple[list[object], dict[NodeId, ConfigId]] = field(default_factory=lambda: ([], {}))
-    """Cache of `files`, in the same form."""
+    news: int = 0
+    """Change counter: members reported their VMs, or their reports began to count."""
+    _present: tuple[NodeId, ...] = ()
+    _present_memo: Memo = field(default_factory=Memo)
+    _files: dict[NodeId, ConfigId] = field(default_factory=dict)
+    _files_memo: Memo = field(default_factory=Memo)
 
     @property
     def here(self) -> tuple[NodeId, ...]:
@@ -69,11 +72,10 @@ class Group:
     @property
     def present(self) -> tuple[NodeId, ...]:
         """The nodes of the view whose daemon is in the group."""
-        made_from = self.ring_nodes, self.members, tuple(self.peers)
-        if self.counted[0] != made_from:
+        if self._present_memo.changed(self.ring_nodes, self.members, tuple(self.peers)):
             here = set(self.ring_nodes) & set(self.members)
-            self.counted = made_from, tuple(node for node in sorted(self.peers) if node in here)
-        return self.counted[1]
+            self._present = tuple(node for node in sorted(self.peers) if node in here)
+        return self._present
 
     @property
     def level(self) -> int:
@@ -92,10 +94,9 @@ class Group:
     @property
     def files(self) -> dict[NodeId, ConfigId]:
         """The corosync.conf of each node in `present`. Callers must not change this dict."""
-        made_from = [self.present, *[peer.file for peer in self.peers.values()]]
-        if self.filed[0] != made_from:
-            self.filed = made_from, {node: self.peers[node].file for node in self.present}
-        return self.filed[1]
+        if self._files_memo.changed(self.present, [peer.file for peer in self.peers.values()]):
+            self._files = {node: self.peers[node].file for node in self.present}
+        return self._files
 
     def heard(self, sender: NodeId, now: Instant) -> None:
         """Record that a message of this member was delivered."""
@@ -224,6 +225,7 @@ class Group:
 
     def inventoried(self, sender: NodeId, inventory: Inventory) -> None:
         """Record a node's new inventory of VM instances."""
+        self.news += 1
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], inventory=inventory)
         if sender in self.peers:
@@ -269,6 +271,7 @@ class Group:
         self.declared.clear()
         self.line = formed.epoch
         self.formed_once = True
+        self.news += 1
         return formed
 
     def silent(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:

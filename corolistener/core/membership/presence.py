@@ -1,15 +1,15 @@
 """This module reports whether a node is present, according to the group."""
 
-from corolistener.core.state import State
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.ids import NodeId
 
 
-def here(s: State, node: NodeId) -> bool:
+def here(s: MembershipScope, node: NodeId) -> bool:
     """Return True if the node is in the view, or if its daemon is restarting or about to send its Hello."""
     return node in s.group.peers or node in s.group.pending or node in s.group.here
 
 
-def called(s: State, node: NodeId) -> str:
+def called(s: MembershipScope, node: NodeId) -> str:
     """Return a node's name for operators, or `node` and its id if it has no name."""
     entry = s.entry(node)
     return entry.name if entry is not None and entry.name else f"node {node}"

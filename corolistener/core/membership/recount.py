@@ -7,11 +7,11 @@ another number (decisions/0011). core/model/quorum checks for a majority of all 
 
 from collections.abc import Collection
 
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.protocol.corosync_actions import TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 ARRIVES_MS = 1000
@@ -19,7 +19,7 @@ ARRIVES_MS = 1000
 WATCHED_MS = 50_000
 
 
-def heard(s: State, event: QuorumChanged, now: Instant) -> None:
+def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
     """Start to watch votequorum when quorum is lost but the ring stays the same."""
     recount = s.recount
     if event.quorate:
@@ -36,7 +36,7 @@ def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
     return quorum.own > 0 and max(quorum.own, there) // 2 + 1 < quorum.needed
 
 
-def reconcile(s: State, now: Instant) -> None:
+def reconcile(s: MembershipScope, now: Instant) -> None:
     """Set the expected votes if votequorum does not correct itself. Retry if that was refused or had no effect."""
     recount, quorum = s.recount, s.quorum
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
@@ -51,6 +51,6 @@ def reconcile(s: State, now: Instant) -> None:
         s.out.do(TellExpected(s.out.ticket(), quorum.own))
 
 
-def deadline(s: State) -> Instant | None:
+def deadline(s: MembershipScope) -> Instant | None:
     """Return when the time ends in which votequorum may correct itself, or None."""
     return Instant(s.recount.since + ARRIVES_MS) if s.recount.since is not None else None

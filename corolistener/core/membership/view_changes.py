@@ -20,6 +20,7 @@ from corolistener.core.membership.facts import (
     ViewFormed,
     VotesChanged,
 )
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import wholes
 from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
@@ -27,11 +28,10 @@ from corolistener.core.protocol.events import Departure, GroupChanged, QuorumCha
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Absent, Heartbeat, Released, Verdict
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 
-def ring_changed(s: State, event: RingChanged, now: Instant) -> Facts:
+def ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
     s.out.note(NoteCode.RING, ring=event.ring, nodes=_names(event.nodes))
     if s.group.ring == NO_RING:
         s.connectivity.out = False  # corosync runs again, whoever has started it
@@ -41,7 +41,7 @@ def ring_changed(s: State, event: RingChanged, now: Instant) -> Facts:
     s.lease.new_ring(now)
 
 
-def group_changed(s: State, event: GroupChanged, now: Instant) -> Facts:
+def group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Facts:
     for node, why in event.left:
         if node in s.group.peers and node != s.me and why is not Departure.NODEDOWN:
             s.out.note(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
@@ -50,7 +50,10 @@ def group_changed(s: State, event: GroupChanged, now: Instant) -> Facts:
 
 
 def tell_lost(
-    s: State, nodes: tuple[NodeId, ...], alive: Collection[NodeId] = (), pending: Mapping[NodeId, Instant] | None = None
+    s: MembershipScope,
+    nodes: tuple[NodeId, ...],
+    alive: Collection[NodeId] = (),
+    pending: Mapping[NodeId, Instant] | None = None,
 ) -> Facts:
     """Report nodes that left the view without a farewell. `alive` and `pending`: see `NodesLost`.
     They may return in time, because a restart of corosync also stops the daemon. If the rest of the view has no quorum, this
@@ -65,14 +68,14 @@ def tell_lost(
         yield from end_lease(s, Reason.QUORUM_LOST)
 
 
-def quorum_changed(s: State, event: QuorumChanged) -> Facts:
+def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
     s.quorum.ring, s.quorum.said = event.ring, event.quorate
     if not event.quorate and not s.quorum.quorate:
         yield from end_lease(s, Reason.QUORUM_LOST)
         yield QuorumLost(had=False)
 
 
-def weigh(s: State) -> Facts:
+def weigh(s: MembershipScope) -> Facts:
     """Decide whether this node is quorate.
     corosync's report of quorum counts only if the ring has a majority of all votes (core/model/quorum), and if this corosync
     belongs to the cluster in corosync.conf (core/membership/belonging)."""
@@ -96,20 +99,18 @@ def weigh(s: State) -> Facts:
             yield QuorumLost(had=True)
 
 
-def _weigh_all(s: State) -> Facts:
+def _weigh_all(s: MembershipScope) -> Facts:
     """Compute the sets of all votes again, if an input has changed."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
-    made_from = (s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node)
-    if quorum.weighed == made_from:
+    if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
-    quorum.weighed = made_from
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
     quorum.wholes = wholes(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
     yield VotesChanged()
 
 
-def votes_counted(s: State, event: VotesCounted) -> Facts:
+def votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
     s.quorum.needed, s.quorum.device, s.quorum.expected = event.quorum, event.device, event.expected
     s.quorum.votes, s.quorum.two_node, s.quorum.offered = dict(event.votes), event.two_node, event.offered
     s.quorum.own = event.own
@@ -118,7 +119,7 @@ def votes_counted(s: State, event: VotesCounted) -> Facts:
     yield VotesChanged()
 
 
-def corosync_lost(s: State, now: Instant) -> Facts:
+def corosync_lost(s: MembershipScope, now: Instant) -> Facts:
     """End the lease at once, because quorum is unknown without corosync."""
     s.out.note(NoteCode.COROSYNC_LOST)
     yield from end_lease(s, Reason.COROSYNC_LOST)
@@ -129,7 +130,7 @@ def corosync_lost(s: State, now: Instant) -> Facts:
     s.lease.new_ring(now)
 
 
-def end_lease(s: State, reason: Reason) -> Facts:
+def end_lease(s: MembershipScope, reason: Reason) -> Facts:
     """End this node's right to act. The node can regain it only after a new view was formed."""
     s.standing.held_resources = s.standing.held_resources or s.role.acting or not s.duties.nothing_held
     yield LeaseExpired()
@@ -143,14 +144,14 @@ def end_lease(s: State, reason: Reason) -> Facts:
     s.why_not = reason
 
 
-def recalled(s: State) -> None:
+def recalled(s: MembershipScope) -> None:
     """Limit the lease to the length in the ledger: the other nodes rely on it until this process is admitted."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.lease.duration_ms = min(s.lease.duration_ms, known.lease_ms)
 
 
-def shorten(s: State, lease_ms: int) -> None:
+def shorten(s: MembershipScope, lease_ms: int) -> None:
     """Apply a shorter lease at once, also to the running lease, because the other nodes will soon rely on it.
     A longer lease must wait until the ledger contains it (`_belong`)."""
     if lease_ms < s.lease.duration_ms:
@@ -159,7 +160,7 @@ def shorten(s: State, lease_ms: int) -> None:
         s.lease.duration_ms = lease_ms
 
 
-def absent_delivered(s: State, message: Absent) -> Facts:
+def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
     """Remove a node that a member declared absent. If it is this node, its lease ends and it must send a new Hello."""
     if message.ring != s.group.ring:
         return
@@ -171,14 +172,14 @@ def absent_delivered(s: State, message: Absent) -> Facts:
         yield from end_lease(s, Reason.LEASE_ENDED)
 
 
-def farewell_delivered(s: State, sender: NodeId) -> Facts:
+def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     """Remove a node that left gracefully. No node needs to wait for it."""
     s.out.note(NoteCode.FAREWELL, node=sender)
     yield NodeLeft(sender)
     s.group.lose(sender)
 
 
-def vacated_delivered(s: State, sender: NodeId) -> Facts:
+def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     """Record that a node's daemon has ended for good and holds nothing. Ignored while the node has a daemon in the view."""
     if sender in s.group.peers:
         return
@@ -190,7 +191,7 @@ def vacated_delivered(s: State, sender: NodeId) -> Facts:
     s.group.vacated(sender)
 
 
-def released_delivered(s: State, sender: NodeId, message: Released) -> Facts:
+def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
     """Record that the sender released its resources. This counts only in the same view: later it may hold them again."""
     peer = s.group.peers.get(sender)
     if peer is not None and message.line == s.group.line:
@@ -198,15 +199,16 @@ def released_delivered(s: State, sender: NodeId, message: Released) -> Facts:
         yield ServiceReleased(sender)
 
 
-def verdict_delivered(s: State, message: Verdict) -> Facts:
+def verdict_delivered(s: MembershipScope, message: Verdict) -> Facts:
     peer = s.group.peers.get(message.node)
     if peer is not None and peer.incarnation == message.incarnation and peer.disallowed:
         s.group.peers[message.node] = replace(peer, disallowed=False)
+        s.group.news += 1
         yield Readmitted(message.node)
         s.out.note(NoteCode.ADMITTED, node=message.node)
 
 
-def form_if_complete(s: State, now: Instant) -> Facts:
+def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     """Form the new view when the round has all Hellos."""
     if not s.group.complete:
         return
@@ -220,27 +222,21 @@ def form_if_complete(s: State, now: Instant) -> Facts:
     yield ViewFormed(formed)
 
 
-def _as_announced(s: State) -> bool:
+def _as_announced(s: MembershipScope) -> bool:
     """Return True if the view has this node's current announcement, which may have changed after its Hello."""
     peer = s.group.peers.get(s.me)
     return peer is None or peer.known in (None, admission.announced(s))
 
 
-def keep_up(s: State, now: Instant) -> Facts:
-    """Send what the view needs from this node as time passes: Hello, heartbeat, `Stored` and `Absent`."""
-    if not s.group.joined or s.role.farewell_at is not None:
-        return
+def keep_up(s: MembershipScope, now: Instant) -> Facts:
+    """Send what the view needs from this node as time passes: Hello and heartbeat."""
     if s.quorate and s.group.settled and s.me in s.group.peers:
         yield from _belong(s)
     yield from _hello(s)
     beat(s, now)
-    told = s.local_file.tell() if s.me in s.group.peers else None
-    if told is not None:
-        s.out.do(Multicast(told))
-    _declare(s, now)
 
 
-def _belong(s: State) -> Facts:
+def _belong(s: MembershipScope) -> Facts:
     """Take part in a quorate view.
     If two partitions can both be quorate (two_node), the view is primary only while no unreachable node may be serving."""
     if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.reached):
@@ -257,7 +253,7 @@ def _belong(s: State) -> Facts:
         s.standing.held_resources = s.standing.held_resources and s.group.peers[s.me].disallowed
 
 
-def _hello(s: State) -> Facts:
+def _hello(s: MembershipScope) -> Facts:
     """Request a Hello once per round, and when this node is not in the view or all members must learn a change at once."""
     group = s.group
     due = s.me not in group.said if group.open else s.me not in group.peers or s.out.hello
@@ -266,7 +262,7 @@ def _hello(s: State) -> Facts:
         yield HelloDue()
 
 
-def beat(s: State, now: Instant) -> None:
+def beat(s: MembershipScope, now: Instant) -> None:
     """Send a heartbeat when it is due, and extend the lease."""
     timing = s.config.timing
     count = s.lease.send(now, timing.heartbeat_ms)
@@ -280,7 +276,7 @@ def beat(s: State, now: Instant) -> None:
             s.out.note(NoteCode.LEASE_GAINED, lease_ms=s.lease.duration_ms)
 
 
-def _declare(s: State, now: Instant) -> None:
+def declare_absent(s: MembershipScope, now: Instant) -> None:
     """Declare silent nodes absent, if this node has the lowest id of the members that are not silent."""
     timing, group = s.config.timing, s.group
     lease_ms = timing.lease_ms if s.lease.valid(now) else None
@@ -294,6 +290,17 @@ def _declare(s: State, now: Instant) -> None:
         if now >= group.declared.get(node, now):
             group.declared[node] = Instant(now + timing.hello_ms)
             s.out.do(Multicast(Absent(group.ring, node)))
+
+
+def deadline(s: MembershipScope, now: Instant) -> list[Instant]:
+    """Return when a node may be declared absent, or declared absent again."""
+    timing, group = s.config.timing, s.group
+    at = [*group.declared.values(), *(Instant(since + timing.restart_ms) for since in group.pending.values())]
+    if group.open:
+        at += group.hellos_due(timing.hello_ms)
+    if s.lease.ends is not None:
+        at += group.silences(timing.lease_ms, now)
+    return at
 
 
 def _names(nodes: tuple[NodeId, ...]) -> str:

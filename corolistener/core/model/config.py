@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.vm import Capacity
@@ -115,7 +116,7 @@ class Timing:
     def pause_ms(self, failures: int, first_ms: int = 0) -> int:
         """How long to wait after this many failures (1 or more) in a row, in ms. The pause begins with `first_ms`, or with
         `retry_first_ms`. Each further failure doubles it, up to `retry_most_ms`."""
-        return int(min(self.retry_most_ms, (first_ms or self.retry_first_ms) * 2 ** min(failures - 1, 16)))
+        return Backoff(first_ms or self.retry_first_ms, self.retry_most_ms).pause_ms(failures)
 
     @property
     def stalled_ms(self) -> int:
@@ -174,12 +175,6 @@ class Care:
     disallowed: Unreconciled = Unreconciled.KILL
     weak: str = ""
     weak_watchdogs: bool = False
-
-    def accepted(self, weak: str) -> tuple[ProofKind, ...]:
-        """Return the accepted proofs. What a `weak` node measures itself is no proof, unless `weak_watchdogs` is set."""
-        if not weak or self.weak_watchdogs:
-            return self.proofs
-        return tuple(kind for kind in self.proofs if kind not in (ProofKind.WATCHDOG, ProofKind.SUSPEND))
 
 
 @dataclass(frozen=True, slots=True)

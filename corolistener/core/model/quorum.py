@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from corolistener.core.model.config import NodeEntry
+from corolistener.core.model.memo import Memo
 from corolistener.core.model.view import NO_RING, RingId
 from corolistener.ids import NodeId
 
@@ -99,8 +100,8 @@ class Quorum:
     two_node: bool = False
     offered: int = 0
     wholes: tuple[Whole, ...] = ()
-    weighed: object = None
-    """Cache key: the inputs from which `wholes` was computed."""
+    weighed: Memo = field(default_factory=Memo)
+    """The inputs from which `wholes` was computed."""
 
     def holds(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether these nodes, with the device if it votes for us, have quorum and exclude all other partitions."""

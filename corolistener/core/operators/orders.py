@@ -8,12 +8,15 @@ from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
+from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs
 from corolistener.core.protocol import commands
-from corolistener.core.protocol.actions import Answer, EditVm, Multicast
+from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import OrderAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Ordered, Refused
+from corolistener.core.protocol.open_requests import unreachable
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     FenceOrder,
     ForgetOrder,
@@ -24,7 +27,6 @@ from corolistener.core.protocol.requests import (
     StopOrder,
 )
 from corolistener.core.recovery import migration
-from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64
@@ -38,45 +40,31 @@ class Refusal(Exception):
         super().__init__(why)
 
 
-def asked(s: State, event: OrderAsked, now: Instant) -> None:
+def asked(s: OperatorsScope, event: OrderAsked, now: Instant) -> None:
     """Send an operator request from this node to all members. Refuse it without a quorum or a master."""
-    if not s.quorate or s.elected.master is None:
-        why = "this partition has no quorum" if not s.quorate else "no node is master"
-        s.out.do(Answer(event.request, True, "no-master", (("why", f"{why}; nothing was changed"),)))
+    if refusal := unreachable(event.request, s.quorate, s.elected.master):
+        s.out.do(refusal)
         return
-    s.requests.asked[event.request] = Instant(now + s.config.timing.request_ms)
-    s.out.do(Multicast(Ordered(event.request, event.order, event.by)))
+    s.requests.asked.send(Ordered(event.request, event.order, event.by), Instant(now + s.config.timing.request_ms), s.out)
 
 
-def answered(s: State, message: Granted | Refused) -> None:
+def answered(s: OperatorsScope, message: Granted | Refused) -> None:
     """Pass an answer to the operator who made the request at this node."""
-    if message.node != s.me or s.requests.asked.pop(message.request, None) is None:
+    if message.node != s.me:
         return
     match message:
         case Granted(where=where):
-            s.out.do(Answer(message.request, True, "ok", (("node", str(where)),) if where else ()))
+            s.requests.asked.answer(message.request, "ok", (("node", str(where)),) if where else (), s.out)
         case Refused(code=code, why=why):
-            s.out.do(Answer(message.request, True, code, (("why", why),)))
+            s.requests.asked.answer(message.request, code, (("why", why),), s.out)
         case _:
             assert_never(message)
-
-
-def expire(s: State, now: Instant) -> None:
-    """Report a timeout to operators whose requests got no answer in time."""
-    for number in [number for number, until in s.requests.asked.items() if now >= until]:
-        del s.requests.asked[number]
-        why = "no answer in time; look at `corolistener vm list` before asking again"
-        s.out.do(Answer(number, True, "timed-out", (("why", why),)))
-
-
-def deadline(s: State) -> list[Instant]:
-    return [*s.requests.asked.values(), *migration.due(s)] if s.role.acting else list(s.requests.asked.values())
 
 
 # -- delivered
 
 
-def delivered(s: State, sender: NodeId, message: Ordered, now: Instant) -> None:
+def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant) -> None:
     """Handle a request that all members receive: the VM's node does its part, the master queues the rest."""
     order = message.order
     if isinstance(order, StopOrder | PolicyOrder) or (isinstance(order, StartOrder) and _sleeps(s, order)):
@@ -94,7 +82,7 @@ def delivered(s: State, sender: NodeId, message: Ordered, now: Instant) -> None:
         s.requests.queue.append((sender, message))
 
 
-def _sleeps(s: State, order: StartOrder) -> bool:
+def _sleeps(s: OperatorsScope, order: StartOrder) -> bool:
     """Return whether the VM's user suspended it. All members know this from its node's report, and its node resumes it."""
     row = s.replica.ledger.placements.get(order.name)
     if row is None or not row.on or row.frozen or order.node not in (NodeId(0), row.node):
@@ -103,7 +91,7 @@ def _sleeps(s: State, order: StartOrder) -> bool:
     return instance is not None and instance.pause == Pause.USER.value
 
 
-def _here(s: State, sender: NodeId, message: Ordered, row: Placed, now: Instant) -> None:
+def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now: Instant) -> None:
     match message.order:
         case StopOrder(force=force):
             s.instances.stop(row, force, now)
@@ -112,14 +100,14 @@ def _here(s: State, sender: NodeId, message: Ordered, row: Placed, now: Instant)
             s.instances.wake(row)
             s.out.do(Multicast(Granted(sender, message.request, s.me)))
         case PolicyOrder(name, policy):
-            ticket = s.out.ticket()
+            ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
         case _:
             pass
 
 
-def finished(s: State, ticket: Ticket, outcome: Outcome) -> bool:
+def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Answer the request whose change of a VM's policy has ended. Returns False if the ticket is of something else."""
     found = s.requests.edits.pop(ticket, None)
     if found is None:
@@ -135,7 +123,7 @@ def finished(s: State, ticket: Ticket, outcome: Outcome) -> bool:
 # -- the master's
 
 
-def next_rows(s: State) -> Rows:
+def next_rows(s: OperatorsScope) -> Rows:
     """Return the ledger change of the next queued request. Requests before it that change nothing are answered too."""
     while s.requests.queue:
         sender, message = s.requests.queue.pop(0)
@@ -150,7 +138,7 @@ def next_rows(s: State) -> Rows:
     return EMPTY
 
 
-def _decided(s: State, sender: NodeId, message: Ordered) -> tuple[Rows, NodeId]:
+def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows, NodeId]:
     """Return the ledger change of a request, and the node that it is about. Raises Refusal."""
     order = message.order
     if isinstance(order, MaintenanceOrder):
@@ -185,7 +173,7 @@ def _decided(s: State, sender: NodeId, message: Ordered) -> tuple[Rows, NodeId]:
     return Rows(placed=(row,)), row.to or row.node
 
 
-def _started(s: State, row: Placed, node: NodeId) -> Placed:
+def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if not presence.here(s, row.node):
@@ -205,7 +193,7 @@ def _started(s: State, row: Placed, node: NodeId) -> Placed:
     return replace(anew, node=node)
 
 
-def _started_elsewhere(s: State, anew: Placed, node: NodeId) -> Placed:
+def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     """Return the row that starts a lost node's VM on `node`, even if it was frozen or shut down. Raises Refusal."""
     name, lost = anew.vm.name, presence.called(s, anew.node)
     if node in (NodeId(0), anew.node):
@@ -224,7 +212,7 @@ def _started_elsewhere(s: State, anew: Placed, node: NodeId) -> Placed:
     return replace(anew, node=node, frozen="")
 
 
-def _unknown(s: State, name: VmName) -> Refusal:
+def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
     for node in s.group.present:
         report = s.group.peers[node].inventory.by_name.get(name)
         if report is not None and report.unmanaged:
@@ -232,11 +220,11 @@ def _unknown(s: State, name: VmName) -> Refusal:
     return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
 
 
-def _unmanaged(s: State, name: VmName, node: NodeId, report: Report) -> Refusal:
+def _unmanaged(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
     return Refusal("unmanaged", f"{name} is not managed; runs on {presence.called(s, node)}: {report.unmanaged}")
 
 
-def _forgotten(s: State, row: Placed, by: str) -> Rows:
+def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
     """Return the change that removes a VM from the ledger. Raises Refusal if the VM would be adopted again at once."""
     for node in s.group.present:
         report = s.group.peers[node].inventory.instance_of(row.vm)
@@ -247,7 +235,7 @@ def _forgotten(s: State, row: Placed, by: str) -> Rows:
     return Rows(forgotten=(row.vm.name,))
 
 
-def _moved(s: State, row: Placed, to: NodeId, live: bool) -> Placed:
+def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
     name = row.vm.name
     if not row.on:
         mend = commands.about_vm("start --on NODE", name)
@@ -272,7 +260,7 @@ def _moved(s: State, row: Placed, to: NodeId, live: bool) -> Placed:
     return migration.move(s, row, planned.placements[0].node, live)
 
 
-def _maintained(s: State, order: MaintenanceOrder, by: str) -> Rows:
+def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:
     node, peer = order.node, s.group.peers.get(order.node)
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
@@ -292,7 +280,7 @@ def _maintained(s: State, order: MaintenanceOrder, by: str) -> Rows:
     return Rows(maintenance=(Maintenance(node, order.drain, by, incarnation),))
 
 
-def _fenced(s: State, node: NodeId) -> Rows:
+def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
     if node in s.group.peers or node in s.group.ring_nodes:
         raise Refusal("member", f"node {node} is here: only a node that is lost is fenced")
     if node not in s.config.care.agents:
@@ -305,18 +293,18 @@ def _fenced(s: State, node: NodeId) -> Rows:
     return EMPTY
 
 
-def corosync_gone(s: State, fact: CorosyncGone, now: Instant) -> None:
+def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
     """Discard queued requests: without corosync, this node is not master."""
     s.requests.queue.clear()
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
     """Drop the requests of leaving nodes. They repeat them; a new process with the same node id must not inherit one."""
     s.requests.queue = [
         each for each in s.requests.queue if not (isinstance(each[1].order, MaintenanceOrder) and each[1].order.leaving)
     ]
 
 
-def master_changed(s: State, fact: MasterChanged, now: Instant) -> None:
+def master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
     """Discard queued requests, because the master has changed. They time out, and their senders must repeat them."""
     s.requests.queue.clear()

@@ -3,16 +3,17 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.protocol.messages import Ordered
-from corolistener.ids import Instant, NodeId, Ticket
+from corolistener.core.protocol.open_requests import OpenRequests
+from corolistener.ids import NodeId, Ticket
 
 
 @dataclass(slots=True)
 class PendingRequests:
-    """`asked`: requests made at this node, and when each times out. `queue`: requests for the master, with their senders.
+    """`asked`: requests made at this node. `queue`: requests for the master, with their senders.
 
     `edits`: changes of VM policies that this node is writing, with the sender and number of each request.
     """
 
-    asked: dict[int, Instant] = field(default_factory=dict)
+    asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
     queue: list[tuple[NodeId, Ordered]] = field(default_factory=list)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)

@@ -6,15 +6,15 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
+from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import planner
 from corolistener.core.protocol.requests import PolicyOrder
-from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 
 
-def objection(s: State, order: PolicyOrder) -> str:
+def objection(s: LedgerScope, order: PolicyOrder) -> str:
     """Return why the VM could not run with this change, '' if it could. A contradiction that is there already refuses nothing,
     because its VMs must be corrected one after the other."""
     rows = s.replica.ledger.placements

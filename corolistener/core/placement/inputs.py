@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from corolistener.core.ledger import member_reports
+from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, VmState
@@ -15,13 +16,12 @@ from corolistener.core.placement import planner
 from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
 from corolistener.core.placement.planner import Owed, Placement, Plan
 from corolistener.core.protocol import commands
-from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 
 NONE: frozenset[str] = frozenset()
 
 
-def takers(s: State, without: Collection[NodeId] = ()) -> list[Capacity]:
+def takers(s: LedgerScope, without: Collection[NodeId] = ()) -> list[Capacity]:
     """Return the members that may get VMs now, except those in `without`."""
     found = []
     for node in s.group.present:
@@ -33,7 +33,7 @@ def takers(s: State, without: Collection[NodeId] = ()) -> list[Capacity]:
     return found
 
 
-def _taken(s: State, said: Inventory) -> frozenset[str]:
+def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
     """Return the needs of VMs in the ledger whose names other VMs on this member use, running or only defined."""
     rows = s.replica.ledger.placements
     running = (each.vm for each in said.instances)
@@ -41,7 +41,7 @@ def _taken(s: State, said: Inventory) -> frozenset[str]:
     return frozenset(map(needs.free_name, taken.union(name for name, _ in said.blocked)))
 
 
-def occupied(s: State, without: Collection[VmName] = ()) -> list[Placement]:
+def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement]:
     """Return all VMs with the nodes that have their memory or will have it. A moving VM is on both of its nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
@@ -50,13 +50,13 @@ def occupied(s: State, without: Collection[VmName] = ()) -> list[Placement]:
     return [Placement(free.get(row.vm.name, row.vm) if node in away else row.vm, node) for row in there for node in row.holders]
 
 
-def _leaves(s: State, node: NodeId) -> bool:
+def _leaves(s: LedgerScope, node: NodeId) -> bool:
     """Return whether the VMs of this node go elsewhere. Then they do not bind the other VMs of their groups to it."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
 
 
-def choose(s: State, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
+def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
     """Plan nodes for these VMs, as if they were on no node now. Nodes in `without` are excluded.
 
     `live`: the VMs leave their nodes by a live migration. Then a VM for which this is impossible is owed, too.
@@ -74,7 +74,7 @@ def _stays(why: str) -> Refusal:
     return Refusal(Obstacle.IMMOVABLE, 0, why)
 
 
-def immovable(s: State, row: Placed) -> str:
+def immovable(s: LedgerScope, row: Placed) -> str:
     """Return why no node can take a VM from its node without a restart, and what ends that; '' if a migration is possible."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
@@ -86,14 +86,14 @@ def immovable(s: State, row: Placed) -> str:
     return report.immovable
 
 
-def leaving(s: State, row: Placed) -> Vm:
+def leaving(s: LedgerScope, row: Placed) -> Vm:
     """Return the VM as the planner must see it for a live migration, which needs less than a start. A VM that does not run is
     started on the other node."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     return needs.migrating(row.vm) if report is not None and report.state is VmState.RUNNING else row.vm
 
 
-def fits(s: State, vm: Vm, node: NodeId) -> str:
+def fits(s: LedgerScope, vm: Vm, node: NodeId) -> str:
     """Return why a VM cannot go to this node; '' if it can."""
     able = [each for each in takers(s) if each.node == node]
     if not able:
@@ -102,7 +102,7 @@ def fits(s: State, vm: Vm, node: NodeId) -> str:
     return shown(replace(why, nodes=0) for each in owed for why in each.refusals) if owed else ""
 
 
-def what_if(s: State, lost: Collection[NodeId], drained: bool = False) -> Plan:
+def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
     return choose(s, rows, lost, live=drained)

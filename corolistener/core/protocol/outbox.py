@@ -1,10 +1,27 @@
 """Collects what the core decides: actions in order, and tickets that are never reused."""
 
 from dataclasses import dataclass, field
+from enum import Enum
 
 from corolistener.core.protocol.actions import Action
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.ids import Ticket
+
+
+class Owner(Enum):
+    """The part of the core that gets the outcome of an action (core/outcomes)."""
+
+    CONNECTIVITY = "connectivity"
+    REPLICA = "replica"
+    DEFINITIONS = "definitions"
+    AGENTS = "agents"
+    TRANSACTION = "transaction"
+    LOCAL_FILE = "local-file"
+    INSTANCES = "instances"
+    WATCHDOG = "watchdog"
+    DUTIES = "duties"
+    STANDBY = "standby"
+    REQUESTS = "requests"
 
 
 @dataclass(slots=True)
@@ -17,9 +34,14 @@ class Out:
     told: dict[str, str] = field(default_factory=dict)
     """The last log entry with each key (`State.tell`)."""
     tickets: int = 0
+    owners: dict[Ticket, Owner] = field(default_factory=dict)
+    """The owner of each action in flight."""
 
-    def ticket(self) -> Ticket:
+    def ticket(self, owner: Owner | None = None) -> Ticket:
+        """Return a new ticket. Without an `owner`, a failure of the action is only logged."""
         self.tickets += 1
+        if owner is not None:
+            self.owners[Ticket(self.tickets)] = owner
         return Ticket(self.tickets)
 
     def do(self, action: Action) -> None:

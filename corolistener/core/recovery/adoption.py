@@ -17,7 +17,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import migration
-from corolistener.core.state import State
+from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import rogues
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -27,7 +27,7 @@ class Draft:
     """A ledger change in preparation. `nodes`: where each VM to adopt runs. `again`: members whose reports must be read again,
     because they depend on reports of other members."""
 
-    s: State
+    s: RecoveryScope
     placed: dict[VmName, Placed] = field(default_factory=dict)
     forgotten: set[VmName] = field(default_factory=set)
     nodes: dict[VmName, list[NodeId]] = field(default_factory=dict)
@@ -60,19 +60,17 @@ class Draft:
         self.s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=why)
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     """Mark the reports of all members as unread: each member has sent a new one."""
-    s.planning.news += 1
     s.planning.unread = set(fact.formed.peers)
 
 
-def readmitted(s: State, fact: Readmitted, now: Instant) -> None:
+def readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
     """Mark the member's report as unread: its VMs count from now on."""
     s.planning.unread.add(fact.node)
-    s.planning.news += 1
 
 
-def reconcile(s: State) -> tuple[dict[VmName, Placed], set[VmName]]:
+def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
     """Return the new and changed rows, and the names of the rows to remove."""
     draft = Draft(s)
     for node in sorted(s.planning.unread & set(s.group.present)):
@@ -216,7 +214,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)
 
 
-def _may_follow(s: State, row: Placed, node: NodeId, free: bool) -> bool:
+def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
     return row.on and free and not inputs.fits(s, needs.migrating(row.vm), node)  # its user has decided what it starts with
 

@@ -12,7 +12,7 @@ from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.placement import inputs
 from corolistener.core.placement.planner import Plan
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
+from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId, VmName
 
 PARALLEL_MOVES = 2
@@ -28,7 +28,7 @@ LIMBO_MS = 5000
 # -- ends
 
 
-def ended(s: State, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
+def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
     """Return the changed rows of VMs whose move ended or needs new reports. `lost`: nodes that are proven to run nothing."""
     ledger = s.replica.ledger
     s.planning.in_transit_since = {name: since for name, since in s.planning.in_transit_since.items() if name in ledger.moving}
@@ -38,7 +38,7 @@ def ended(s: State, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
     return {name: row for name, row in found.items() if row is not None}
 
 
-def _ended(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     here = member_reports.report_of(s, row.vm.name, row.node)
     if member_reports.free(s, row, row.node, lost):
         return _left(s, row, lost, now)
@@ -59,7 +59,7 @@ def _ended(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | N
     return replace(row, to=NodeId(0), live=True, asked=False, generation=anew)
 
 
-def asked(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return `row` if the target node surely has no instance. Else return a row to write first, or None to wait.
 
     The source's hypervisor sends the instance. The target's daemon may have reported none before it arrived, and stalled since.
@@ -73,7 +73,7 @@ def asked(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | No
     return row if _waited(s, row, now) else None
 
 
-def _left(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the row of a moving VM that has no instance on its old node any more, or None to wait.
 
     A suspended instance on the new node may have only part of the memory. If it has all, it runs soon; else the VM is started
@@ -96,18 +96,18 @@ def _left(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Placed | No
     return _told(s, replace(over, generation=anew, on=not off)) if row.node in lost or _waited(s, row, now) else None
 
 
-def _waited(s: State, row: Placed, now: Instant) -> bool:
+def _waited(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether the master has waited LIMBO_MS for reports about this VM."""
     return now >= s.planning.in_transit_since.setdefault(row.vm.name, now) + LIMBO_MS
 
 
-def _told(s: State, row: Placed) -> Placed:
+def _told(s: RecoveryScope, row: Placed) -> Placed:
     s.planning.failed_to.pop(row.vm.name, None)
     s.out.note(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
     return row
 
 
-def _shut_down(s: State, row: Placed) -> bool:
+def _shut_down(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a user shut the VM down in a live move. In others the daemon does it, which a new daemon cannot know."""
     name = row.vm.name
     return row.live and any(
@@ -118,7 +118,7 @@ def _shut_down(s: State, row: Placed) -> bool:
 # -- begins
 
 
-def move(s: State, row: Placed, to: NodeId, live: bool) -> Placed:
+def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     """Return the row that moves a VM to node `to`. A VM that does not run now is not migrated, but started there."""
     instance = member_reports.report_of(s, row.vm.name, row.node)
     live = live and instance is not None and instance.state is VmState.RUNNING
@@ -126,7 +126,7 @@ def move(s: State, row: Placed, to: NodeId, live: bool) -> Placed:
     return replace(row, to=to, live=live, asked=False, tried=())
 
 
-def drained(s: State, now: Instant) -> dict[VmName, Placed]:
+def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from a node that is being drained."""
     ledger = s.replica.ledger
     for node, maintenance in sorted(ledger.maintenance.items()):
@@ -140,13 +140,13 @@ def drained(s: State, now: Instant) -> dict[VmName, Placed]:
     return {}
 
 
-def busy(s: State, row: Placed) -> str:
+def busy(s: RecoveryScope, row: Placed) -> str:
     """Return why a VM must wait before it moves, '' if it need not. That passes by itself."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
 
 
-def elsewhere(s: State, row: Placed, live: bool) -> Plan:
+def elsewhere(s: RecoveryScope, row: Placed, live: bool) -> Plan:
     """Plan another node for a VM. Nodes to which its last moves have failed get it only if no other node can take it."""
     failed = s.planning.failed_to.get(row.vm.name, set())
     planned = inputs.choose(s, [row], {row.node} | failed, live)
@@ -156,7 +156,7 @@ def elsewhere(s: State, row: Placed, live: bool) -> Plan:
     return inputs.choose(s, [row], {row.node}, live)
 
 
-def _off(s: State, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
+def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. VMs whose last move failed come last, one at a time."""
     rows, failed = {row.vm.name: row for row in waiting}, s.planning.failed_to
     if fresh := [row for row in waiting if row.vm.name not in failed]:
@@ -169,7 +169,7 @@ def _off(s: State, waiting: list[Placed], room: int, now: Instant) -> dict[VmNam
     return {}
 
 
-def _begun(s: State, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
+def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
         if not inputs.immovable(s, rows[each.vm.name]):  # that ends with a report, and then the VM moves at once
@@ -177,16 +177,16 @@ def _begun(s: State, planned: Plan, rows: dict[VmName, Placed], room: int, now: 
     return {each.vm.name: move(s, rows[each.vm.name], each.node, live=True) for each in planned.placements[:room]}
 
 
-def due(s: State) -> list[Instant]:
+def due(s: RecoveryScope) -> list[Instant]:
     """Return when the master must look again at moves that failed or wait for reports."""
     return [*s.planning.retry_at.values(), *(Instant(since + LIMBO_MS) for since in s.planning.in_transit_since.values())]
 
 
-def _due(s: State, row: Placed, now: Instant) -> bool:
+def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     return now >= s.planning.retry_at.get(row.vm.name, now)
 
 
-def given_up(s: State, now: Instant) -> dict[VmName, Placed]:
+def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the new row of a VM that its node cannot keep running. Once all nodes have tried, the same node retries later."""
     rows = s.replica.ledger.placements
     for node in s.group.present:
@@ -203,7 +203,7 @@ def given_up(s: State, now: Instant) -> dict[VmName, Placed]:
     return {}
 
 
-def _taken_off(s: State, row: Placed, why: str, now: Instant) -> Placed | None:
+def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     """Return the row that moves a VM whose instance still exists but cannot continue. None if no untried node takes the VM."""
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
@@ -219,7 +219,7 @@ def _taken_off(s: State, row: Placed, why: str, now: Instant) -> Placed | None:
     return None
 
 
-def _elsewhere(s: State, row: Placed, why: str, now: Instant) -> Placed | None:
+def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     tried, generation = (*row.tried, row.node), row.generation + 1
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
@@ -237,11 +237,11 @@ def _elsewhere(s: State, row: Placed, why: str, now: Instant) -> Placed | None:
     return replace(row, generation=generation, tried=())
 
 
-def returned(s: State) -> tuple[NodeId, ...]:
+def returned(s: RecoveryScope) -> tuple[NodeId, ...]:
     """Return nodes that were in maintenance only until they had left, and whose daemon has been restarted."""
     return tuple(node for node, each in sorted(s.replica.ledger.maintenance.items()) if _back(s, each))
 
 
-def _back(s: State, maintenance: Maintenance) -> bool:
+def _back(s: RecoveryScope, maintenance: Maintenance) -> bool:
     peer = s.group.peers.get(maintenance.node)
     return bool(maintenance.incarnation) and peer is not None and peer.incarnation != maintenance.incarnation

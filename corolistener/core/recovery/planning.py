@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.messages import Alarm
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -11,12 +12,10 @@ class Planning:
     """`alarm`: an operator's request to begin or end a panic, until the ledger has it."""
 
     alarm: Alarm | None = None
-    news: int = 0
-    """Number of VM reports received from members; part of cache keys."""
     unread: set[NodeId] = field(default_factory=set)
     """Members whose reports the ledger may not reflect yet."""
-    considered: object = None
-    """Cache key: the inputs of the last planning pass. With equal inputs, the master does not plan again."""
+    considered: Memo = field(default_factory=Memo)
+    """The inputs of the last planning pass. With equal inputs, the master does not plan again."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)
@@ -26,7 +25,6 @@ class Planning:
 
     def reported(self, sender: NodeId) -> None:
         """Record that a member has reported its VMs."""
-        self.news += 1
         self.unread.add(sender)
 
     def retry_now(self, name: VmName) -> None:

@@ -6,8 +6,8 @@ if a master dies at any moment."""
 from collections.abc import Callable
 from dataclasses import replace
 
-from corolistener.core.fencing import agents, evidence, proofs, start_grace
-from corolistener.core.fencing.proofs import REMIND_MS
+from corolistener.core.fencing import proofs
+from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
@@ -18,28 +18,21 @@ from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm, Confirm
 from corolistener.core.recovery import adoption, migration
-from corolistener.core.state import State
+from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def decide(s: State, now: Instant, asked: Callable[[State], Rows]) -> None:
-    """Measure absence on all nodes; on the master, also fence and change the ledger. `asked` returns operators' changes."""
-    proofs.count_absence(s, now)
-    agents.spare_returned(s)
-    if not s.role.acting:
-        s.fencing.stop_waiting()
-        return
-    if s.replica.ledger.panic is None:
-        agents.fence_lost(s, now)
+def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows]) -> None:
+    """Propose the next change of the ledger, if this node is master. `asked` returns the next change that an operator wants."""
     if not replication.may_propose(s):
         return
-    rows = _alarm(s) or asked(s) or (_changes(s, now) if s.replica.ledger.panic is None else EMPTY)
+    rows = _alarm(s) or asked() or (_changes(s, now) if s.replica.ledger.panic is None else EMPTY)
     rows = rows or _dismissed(s)
     if rows:
         replication.propose(s, rows)
 
 
-def _dismissed(s: State) -> Rows:
+def _dismissed(s: RecoveryScope) -> Rows:
     """Return the change that removes a lost node from the ledger if it is not in the nodelist and has no VMs.
 
     Until then, its votes count. Only one node is removed at a time, after all earlier changes are committed. So every majority
@@ -55,13 +48,12 @@ def _dismissed(s: State) -> Rows:
     return EMPTY
 
 
-def _changes(s: State, now: Instant) -> Rows:
+def _changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = proofs.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
-    stamp = (s.replica.version, s.group.line, s.planning.news, proven, tuple(at for at in migration.due(s) if now >= at))
-    if stamp != s.planning.considered:
-        s.planning.considered = stamp
+    due = [at for at in migration.due(s) if now >= at]
+    if s.planning.considered.changed(s.replica.version, s.group.line, s.group.news, proven, due):
         old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
         lost = {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
         # Only one kind of change at a time: each plan assumes that no other change uses capacity.
@@ -77,7 +69,7 @@ def _changes(s: State, now: Instant) -> Rows:
 # -- what runs where
 
 
-def _relocate(s: State, lost: set[NodeId]) -> dict[VmName, Placed]:
+def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return rows with new nodes for the VMs of lost nodes that are proven to run nothing."""
     rows = s.replica.ledger.placements
     names = {name for node in lost for name in s.replica.ledger.at.get(node, ())}
@@ -105,7 +97,7 @@ def _is_lost(row: Placed, lost: set[NodeId]) -> bool:
 # -- panic
 
 
-def _alarm(s: State) -> Rows:
+def _alarm(s: RecoveryScope) -> Rows:
     """Return the beginning or end of a panic that an operator requested, if the ledger does not have it yet."""
     alarm, panic = s.planning.alarm, s.replica.ledger.panic
     if alarm is None or alarm.calm == (panic is None):
@@ -115,12 +107,12 @@ def _alarm(s: State) -> Rows:
     return Rows(panic=Panic(alarm.reason, "", alarm.at))
 
 
-def alarmed(s: State, message: Alarm) -> None:
+def alarmed(s: RecoveryScope, message: Alarm) -> None:
     """Remember a requested panic, or its end, on every node until the ledger has it: the master may die before."""
     s.planning.alarm = message if message.calm == (s.replica.ledger.panic is not None) else None
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     """Forget a request that was made while the cluster went on without this node. Repeat any other for new members."""
     if s.planning.alarm is not None and s.me in fact.formed.left_behind:
         s.planning.alarm = None
@@ -128,7 +120,7 @@ def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
         s.out.do(Multicast(s.planning.alarm))
 
 
-def settle_alarm(s: State, rows: Rows) -> None:
+def settle_alarm(s: RecoveryScope, rows: Rows) -> None:
     """Log a panic, or its end, when the ledger has it, and forget the request."""
     if rows.panic is not None:
         s.out.note(NoteCode.PANIC, reason=rows.panic.reason, at=rows.panic.at)
@@ -139,7 +131,7 @@ def settle_alarm(s: State, rows: Rows) -> None:
     s.planning.alarm = None
 
 
-def asked(s: State, event: ConfirmAsked | AlarmAsked, now: Instant) -> None:
+def asked(s: RecoveryScope, event: ConfirmAsked | AlarmAsked, now: Instant) -> None:
     """Handle an operator request at this node: refuse it at once if it is impossible, else send it to all members."""
     why, wait_ms = "", 0
     match event:
@@ -150,7 +142,7 @@ def asked(s: State, event: ConfirmAsked | AlarmAsked, now: Instant) -> None:
             elif known is None:
                 why = f"node {node} never was part of this cluster's quorum"
             elif s.group.joined:
-                wait_ms = max(0, s.fencing.gone.get(node, now) + known.lease_ms + known.grace_ms - now)
+                wait_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
                 s.out.do(Multicast(Confirm(node, known.boot, by)))
         case AlarmAsked(_, calm, reason, at):
             if calm == (s.replica.ledger.panic is None):
@@ -161,20 +153,3 @@ def asked(s: State, event: ConfirmAsked | AlarmAsked, now: Instant) -> None:
         why = "corosync is not connected"
     fields = (("why", why),) if why else (("wait_ms", str(wait_ms)),) if wait_ms else ()
     s.out.do(Answer(event.request, done=True, code="refused" if why else "ok", fields=fields))
-
-
-def deadline(s: State) -> list[Instant]:
-    """Return when a pass is due: for proofs by timeout, retries and results of fence agents, and reminders."""
-    at = [each.retry_at for each in s.fencing.attempts.values() if each.ticket is None and each.done_at is None]
-    at += [Instant(each.done_at + s.config.timing.agent_ms) for each in s.fencing.attempts.values() if each.done_at is not None]
-    at += s.fencing.spared.values()
-    at += start_grace.deadline(s)
-    at += migration.due(s) if s.role.acting else []
-    for node, since in s.fencing.gone.items():
-        known = s.replica.ledger.known.get(node)
-        if known is None or s.replica.ledger.proven(node) is not None:
-            continue
-        due = evidence.proof_due(node, known, s.fencing, proofs.accepted(s, node), s.quorum.exclusive, s.config.timing)
-        at += [due] if due is not None else []
-        at.append(Instant(since + ((s.pace.last_step - since) // REMIND_MS + 1) * REMIND_MS))
-    return at

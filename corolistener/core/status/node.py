@@ -11,7 +11,7 @@ from corolistener.core.membership.links import broken_pairs
 from corolistener.core.model.config import ConfigId, ProofKind
 from corolistener.core.model.rows import Panic, Version
 from corolistener.core.model.view import Epoch, RingId
-from corolistener.core.state import State
+from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
 
 
@@ -120,7 +120,7 @@ class Status:
     """Members that know only this level, while another member knows a higher one."""
 
 
-def status_of(s: State, now: Instant) -> Status:
+def status_of(s: StatusScope, now: Instant) -> Status:
     group = s.group
     standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
     replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database)
@@ -176,7 +176,7 @@ def status_of(s: State, now: Instant) -> Status:
     )
 
 
-def _rolled_back(s: State, now: Instant) -> RolledBack | None:
+def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:
     last = s.changes.last_rollback
     if last is None or now >= last.at + address.REMEMBERED_MS:
         return None
@@ -184,7 +184,7 @@ def _rolled_back(s: State, now: Instant) -> RolledBack | None:
     return RolledBack(last.config.version, last.base.version, last.lost, now - last.at, done)
 
 
-def _ledger(s: State) -> LedgerStatus:
+def _ledger(s: StatusScope) -> LedgerStatus:
     replica = s.replica
     return LedgerStatus(
         version=replica.version,
@@ -200,7 +200,7 @@ def _ledger(s: State) -> LedgerStatus:
     )
 
 
-def _debt(s: State, node: NodeId, now: Instant) -> Debt:
+def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     proof = s.replica.ledger.proven(node)
     vms = sum(row.on for row in s.replica.ledger.on(node))
     waits = ProofKind.AGENT in s.config.care.proofs and proof is None and node not in s.fencing.requested

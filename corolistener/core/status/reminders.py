@@ -1,8 +1,8 @@
 """The master logs every minute which VMs should run and do not run, and why (safety.md, rule 12)."""
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.core.status import vms
+from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant
 
 EVERY_MS = 60_000
@@ -12,7 +12,7 @@ TOLD = ("frozen", "given-up", "no-room", "unkept", "unplaced")
 """Reasons that are logged here. core/fencing/proofs logs missing proofs, per node; a panic is logged for the cluster."""
 
 
-def remind(s: State, now: Instant) -> None:
+def remind(s: StatusScope, now: Instant) -> None:
     """Log one line per reason: first one minute after this node became master, then every minute."""
     if not s.role.acting or not s.replica.open:
         s.remind_at = None
@@ -29,6 +29,6 @@ def remind(s: State, now: Instant) -> None:
             s.out.note(NoteCode.VM_WAITS, why=why, vms=len(names), names=", ".join(names[:NAMES_MOST]) + more)
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: StatusScope) -> list[Instant]:
     """Return when the next reminder is due."""
     return [s.remind_at] if s.role.acting and s.remind_at is not None else []

@@ -14,7 +14,7 @@ from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.vm import Capacity
 from corolistener.core.placement import inputs
 from corolistener.core.placement.obstacles import Refusal
-from corolistener.core.state import State
+from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
 IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
@@ -95,7 +95,7 @@ class Sight:
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
 
 
-def vms_of(s: State, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
+def vms_of(s: StatusScope, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
     """Return the status of the selected VMs, sorted by name, and whether there are more."""
     rows = s.replica.ledger.placements
     there = rows.keys() if selection.node is None else s.replica.ledger.at.get(selection.node, set())
@@ -106,19 +106,19 @@ def vms_of(s: State, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
     return tuple(_status(s, rows[name], sight) for name in page), len(chosen) > len(page)
 
 
-def counts_of(s: State) -> tuple[Counter[str], Counter[str]]:
+def counts_of(s: StatusScope) -> tuple[Counter[str], Counter[str]]:
     """Return the number of VMs in each state, and the number of waiting VMs for each reason."""
     states, waiting = _survey(s)
     return states, Counter({why: len(names) for why, names in waiting.items()})
 
 
-def waiting(s: State) -> dict[str, list[VmName]]:
+def waiting(s: StatusScope) -> dict[str, list[VmName]]:
     """Return, by reason, the VMs that should run and that no node is starting. Also VMs that no other node could start
     (UNKEPT, BOUND), and VMs that a member suspended and that the ledger does not start (UNPLACED)."""
     return _survey(s)[1]
 
 
-def _survey(s: State) -> tuple[Counter[str], dict[str, list[VmName]]]:
+def _survey(s: StatusScope) -> tuple[Counter[str], dict[str, list[VmName]]]:
     rows, found = s.replica.ledger.placements, defaultdict[str, list[VmName]](list)
     sight, states = _sight(s, set(rows)), Counter[str]()
     for name, row in sorted(rows.items()):
@@ -136,7 +136,7 @@ def _survey(s: State) -> tuple[Counter[str], dict[str, list[VmName]]]:
     return states, dict(found)
 
 
-def _unplaced(s: State) -> list[VmName]:
+def _unplaced(s: StatusScope) -> list[VmName]:
     """Return the VMs that were started on a node without a lease. The node suspended them, and only a running VM is adopted, or
     counts as started again after its user shut it down."""
     found = set[VmName]()
@@ -150,7 +150,7 @@ def _unplaced(s: State) -> list[VmName]:
     return sorted(found)
 
 
-def _status(s: State, row: Placed, sight: Sight) -> VmStatus:
+def _status(s: StatusScope, row: Placed, sight: Sight) -> VmStatus:
     name, state = row.vm.name, _state(s, row, sight)
     why, refusals = _owed(s, row, state, sight)
     reports, troubles = sorted(sight.reports[name].items()), sorted(sight.troubles[name].items())
@@ -183,7 +183,7 @@ def _bound(row: Placed, sight: Sight, lacks: tuple[tuple[NodeId, str], ...]) -> 
     return lacks[0][1] if lacks and len(lacks) == len(sight.lacks.keys() - set(row.holders)) else ""
 
 
-def _sight(s: State, names: set[VmName]) -> Sight:
+def _sight(s: StatusScope, names: set[VmName]) -> Sight:
     sight = Sight(present=frozenset(s.group.present))
     for node in sorted(sight.present):
         peer = s.group.peers[node]
@@ -206,7 +206,7 @@ def _sight(s: State, names: set[VmName]) -> Sight:
     return sight
 
 
-def _state(s: State, row: Placed, sight: Sight) -> str:
+def _state(s: StatusScope, row: Placed, sight: Sight) -> str:
     present = [node for node in row.holders if node in sight.present]
     reports = [sight.reports[row.vm.name][node] for node in present if node in sight.reports[row.vm.name]]
     states = [report.state for report in reports]
@@ -230,7 +230,7 @@ def _given_up(row: Placed, sight: Sight) -> bool:
     return trouble is not None and trouble.given_up == row.generation
 
 
-def _owed(s: State, row: Placed, state: str, sight: Sight) -> tuple[str, tuple[Refusal, ...]]:
+def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, tuple[Refusal, ...]]:
     """Return why a VM should run but does not and is not being started, with the refusals; '' for other VMs."""
     ledger = s.replica.ledger
     if not row.on or state not in ("lost", "none"):
@@ -249,7 +249,7 @@ def _owed(s: State, row: Placed, state: str, sight: Sight) -> tuple[str, tuple[R
     return ("no-room", refusals) if refusals is not None else ("soon", ())
 
 
-def _refused(s: State) -> dict[VmName, tuple[Refusal, ...]]:
+def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     """Return the VMs of lost nodes that fit on no node, with refusals. As in the master's plan, they compete for capacity."""
     ledger = s.replica.ledger
     lost = {node for node in ledger.holders() if not presence.here(s, node) and ledger.proven(node) is not None}
@@ -266,7 +266,7 @@ def _local(row: Placed, sight: Sight) -> tuple[str, ...]:
 # -- nodes
 
 
-def carriers_of(s: State) -> tuple[CarrierStatus, ...]:
+def carriers_of(s: StatusScope) -> tuple[CarrierStatus, ...]:
     """Return all nodes of the nodelist, and others that may have VMs or are in maintenance, sorted by id."""
     used, count = Counter[NodeId](), Counter[NodeId]()
     for row in s.replica.ledger.placements.values():
@@ -279,7 +279,7 @@ def carriers_of(s: State) -> tuple[CarrierStatus, ...]:
     return tuple(_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes)
 
 
-def _carrier(s: State, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> CarrierStatus:
+def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> CarrierStatus:
     peer = s.group.peers.get(node)
     capacity = peer.capacity if peer is not None else None
     kept = capacity.memory_kib * (100 - capacity.reserved_memory_percent) // 100 if capacity is not None else 0
@@ -295,7 +295,7 @@ def _carrier(s: State, node: NodeId, name: str, takes: bool, used_kib: int, vms:
     )
 
 
-def _closed(s: State, node: NodeId) -> str:
+def _closed(s: StatusScope, node: NodeId) -> str:
     """Return why a node gets no new VMs."""
     peer = s.group.peers.get(node)
     if peer is None or node not in s.group.present:
@@ -309,7 +309,7 @@ def _closed(s: State, node: NodeId) -> str:
     return "settings" if peer.capacity is None else "hypervisor-silent"
 
 
-def undecided(s: State, nodes: Iterable[NodeId]) -> tuple[Placed, ...]:
+def undecided(s: StatusScope, nodes: Iterable[NodeId]) -> tuple[Placed, ...]:
     """Return the VMs on these nodes that no plan includes, because they are frozen."""
     rows = s.replica.ledger.placements
     return tuple(rows[name] for name in sorted(s.replica.ledger.frozen) if rows[name].node in set(nodes))

@@ -10,16 +10,16 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Ordered
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceOrder
-from corolistener.core.state import State
 from corolistener.core.vms.instance import SHUT_DOWN_MS
 from corolistener.core.vms.reconciler import EMPTYING_MS
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 STAY_MS = SHUT_DOWN_MS + 30_000
 """How long a leaving node without VMs stays while other leaving nodes shut their VMs down (ms)."""
 
 
-def asked(s: State, now: Instant) -> None:
+def asked(s: VmsScope, now: Instant) -> None:
     """Handle SIGTERM. The node waits until it has no VMs and no other node needs its vote; a second SIGTERM skips this wait."""
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
@@ -30,7 +30,7 @@ def asked(s: State, now: Instant) -> None:
         s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
 
 
-def proceed(s: State, now: Instant) -> None:
+def proceed(s: VmsScope, now: Instant) -> None:
     """Request maintenance for this node until the ledger contains it, then wait until the VMs here are gone."""
     if s.departure.emptying is None or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
@@ -43,7 +43,7 @@ def proceed(s: State, now: Instant) -> None:
         s.out.do(Multicast(Ordered(0, MaintenanceOrder(s.me, drain=drain, leaving=True), f"node {s.me}")))
 
 
-def must_empty(s: State, now: Instant) -> bool:
+def must_empty(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has or expects VMs, and may still move them off or shut them down before it leaves."""
     ours = [
         instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)
@@ -54,14 +54,14 @@ def must_empty(s: State, now: Instant) -> bool:
     return some and s.config.care.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
 
 
-def empty(s: State, now: Instant) -> bool:
+def empty(s: VmsScope, now: Instant) -> bool:
     """Return True if there are no VMs to wait for, or after a timeout. The node then suspends the remaining VMs and leaves."""
     assert s.departure.emptying is not None
     over = now >= s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
     return (over and s.config.care.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
 
 
-def told_at_rest(s: State) -> bool:
+def told_at_rest(s: VmsScope) -> bool:
     """Return True if the other members know that all VMs here are suspended or gone, or if this node is in no view.
 
     A foreign instance may run: it only has the name of a VM of the ledger.
@@ -74,7 +74,7 @@ def told_at_rest(s: State) -> bool:
     return told is not None and told.complete and all(state is VmState.SUSPENDED for state in states)
 
 
-def needed(s: State, now: Instant) -> bool:
+def needed(s: VmsScope, now: Instant) -> bool:
     """Return True if other leaving nodes still have VMs and would lose quorum without this node.
 
     Without quorum their guests would be suspended during their shutdown. Leaving nodes without VMs leave in the order of their
@@ -92,6 +92,6 @@ def needed(s: State, now: Instant) -> bool:
     return stays
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: VmsScope) -> list[Instant]:
     """Return the time at which this node no longer stays for other leaving nodes."""
     return [Instant(s.departure.staying + STAY_MS)] if s.departure.staying is not None else []

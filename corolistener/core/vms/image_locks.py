@@ -2,23 +2,23 @@
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.state import State
 from corolistener.core.vms.instance import Instance
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import VmName
 
 
-def locks(s: State, name: VmName, instance: Instance) -> bool:
+def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if this leaving node must destroy the instance now, so that other nodes can lock the image and start the VM.
     They start it only if its placement is committed. Until then the instance stays."""
     return _would_lock(s, name, instance) and replication.firm(s, name, replication.stable(s))
 
 
-def leaves_locks(s: State) -> bool:
+def leaves_locks(s: VmsScope) -> bool:
     """Return True if this node must still destroy an instance before it sends `Farewell`."""
     return s.config.care.hypervisor and any(_would_lock(s, name, instance) for name, instance in s.instances.vms.items())
 
 
-def _would_lock(s: State, name: VmName, instance: Instance) -> bool:
+def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if other nodes may start this VM after `Farewell`, by this node's replica of the ledger, committed or not.
 
     From then on the instance's memory is outdated, so nothing is lost. No node starts a VM that is frozen or shut down. A rogue

@@ -4,6 +4,7 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
+from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Key
@@ -46,10 +47,10 @@ class Instances:
     """Ledger index of the last change to a VM that is or belongs here. If this index is committed, all their rows are."""
     waiting: set[VmName] = field(default_factory=set)
     """The VMs that belong here and do not run, or that are moving. Inventories of other members may affect them."""
-    compared: tuple[object, ...] = ()
-    """Cache key: the inputs for which the inventory was last found unchanged."""
-    looked: object = None
-    """Cache key: the inputs of the last reconcile pass."""
+    compared: Memo = field(default_factory=Memo)
+    """The inputs for which the inventory was last compared with `told`."""
+    looked: Memo = field(default_factory=Memo)
+    """The inputs of the last reconcile pass."""
 
     @property
     def quiet(self) -> bool:
@@ -66,7 +67,8 @@ class Instances:
 
     def tell(self, told: Inventory) -> None:
         """Record the inventory that the other members get now."""
-        self.told, self.compared = told, ()
+        self.told = told
+        self.compared.clear()
 
     def stop(self, row: Placed, force: bool, now: Instant) -> None:
         """Shut the VM down, because an operator requests it. `force`: end it without asking its guest."""

@@ -30,41 +30,43 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import DefinitionSeen, HypervisorLost, InstanceChanged, Listed, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.state import State
 from corolistener.core.vms import image_locks, inventory, pauses, rogues, targets, troubles, unlisted
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 EMPTYING_MS = 180_000
 """How long a leaving node waits for its VMs to be moved off before it shuts them down (ms)."""
 
 
-def waiting(s: State, now: Instant) -> bool:
+def waiting(s: VmsScope, now: Instant) -> bool:
     """Return True while a new daemon cannot know if it has quorum. The VMs of the former process keep running until then."""
     young = not s.lease.ever_held and s.adopt_until is not None and now < s.adopt_until
     return young and s.mode in (Mode.ADOPTING, Mode.RUNNING) and not (s.matched and not s.quorum.quorate)
 
 
-def lease_expired(s: State, fact: LeaseExpired, now: Instant) -> None:
+def lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
     """Keep all VMs here suspended until this node is admitted again."""
     s.standing.hold(unlisted.responsible(s))
     s.instances.held = s.instances.held or s.lease.ever_held
 
 
-def view_formed(s: State, fact: ViewFormed, now: Instant) -> None:
+def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Resume no VM while this node is quarantined (`disallowed`)."""
     if s.me in fact.formed.peers and fact.formed.peers[s.me].disallowed:
         s.instances.held = True
 
 
-def messages_lost(s: State, fact: MessagesLost, now: Instant) -> None:
+def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     """Send the inventory to the other members again."""
-    s.instances.told, s.instances.compared = None, ()
+    s.instances.told = None
+    s.instances.compared.clear()
 
 
-def seen(s: State, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen, now: Instant) -> None:
+def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen, now: Instant) -> None:
     """Take in a report of the hypervisor."""
     rows = s.replica.ledger.placements
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
@@ -87,7 +89,7 @@ def seen(s: State, event: Listed | InstanceChanged | HypervisorLost | Definition
         s.standing.hold(unlisted.responsible(s))
 
 
-def reported(s: State, sender: NodeId, said: Inventory) -> None:
+def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
     """Request a new pass if a member's inventory is about a VM that waits here. If VMs have different
     start orders, every inventory matters."""
     peer, waiting = s.group.peers.get(sender), s.instances.waiting
@@ -98,7 +100,7 @@ def reported(s: State, sender: NodeId, said: Inventory) -> None:
         s.instances.turn += 1
 
 
-def reconcile(s: State, now: Instant) -> None:
+def reconcile(s: VmsScope, now: Instant) -> None:
     """Reconcile each instance with its target: send the next operation, if there is one, to the lane of the VM."""
     instances = s.instances
     if not s.config.care.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
@@ -121,15 +123,13 @@ def reconcile(s: State, now: Instant) -> None:
         unlisted.over(s, now),
     )
     rows = (s.replica.concerned, min(upto, instances.upto), s.replica.ledger.panic is None, ready)
-    others = (s.planning.news, upto, s.replica.version) if instances.waiting else ()
-    stamp = (may_run, instances.held, instances.turn, here, rows, others)
-    if stamp == instances.looked and all(now < at for at in _due(instances)):
-        return
-    instances.looked = stamp
-    _tend(s, may_run, upto, ready and not instances.held, now)
+    others = (s.group.news, upto, s.replica.version) if instances.waiting else ()
+    changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
+    if changed or any(now >= at for at in _due(instances)):
+        _tend(s, may_run, upto, ready and not instances.held, now)
 
 
-def _tend(s: State, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
+def _tend(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
     instances, ledger = s.instances, s.replica.ledger
     rogues.judge(s, sure=may_run and s.replica.open)
     rows, mine = ledger.placements, ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
@@ -175,14 +175,14 @@ def _tend(s: State, may_run: bool, upto: int, ready: bool, now: Instant) -> None
             _carry_out(s, name, instance, operation, row, now)
 
 
-def abandoned(s: State, now: Instant) -> bool:
+def abandoned(s: VmsScope, now: Instant) -> bool:
     """Return True if the other nodes may have a proof by timeout that no VM runs here. They may then start the VMs, so the
     suspended instances may be outdated. These also hold the image locks that the other nodes need (decisions/0010)."""
     over = _abandoned_at(s)
     return over is not None and now >= over
 
 
-def _abandoned_at(s: State) -> Instant | None:
+def _abandoned_at(s: VmsScope) -> Instant | None:
     """Return when `abandoned` becomes True, None if never. The other members wait one lease longer, because they count from the
     membership change, which cannot precede our last confirmed heartbeat."""
     if s.instances.since is None or not s.lease.ever_held or not s.quorum.exclusive:
@@ -191,7 +191,7 @@ def _abandoned_at(s: State) -> Instant | None:
     return Instant(s.instances.since + least) if least is not None else None
 
 
-def least_ms(s: State) -> int | None:
+def least_ms(s: VmsScope) -> int | None:
     """Return how long after the end of its lease (ms) a timeout may prove that this node runs no VM; None if never."""
     since = replace(admission.announced(s), lease_ms=0)
     waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.care.proofs]
@@ -212,7 +212,7 @@ def _due(instances: Instances) -> list[Instant]:
     return at + [Instant(each + SHUT_DOWN_MS) for each in asked if each is not None]
 
 
-def _other(s: State, row: Placed | None) -> Report | None:
+def _other(s: VmsScope, row: Placed | None) -> Report | None:
     """Return the report of the other side of a move about its instance, None if there is none."""
     return (
         member_reports.report_of(s, row.vm.name, row.to if row.node == s.me else row.node)
@@ -221,7 +221,7 @@ def _other(s: State, row: Placed | None) -> Report | None:
     )
 
 
-def _startable(s: State, mine: set[VmName], upto: int) -> frozenset[VmName]:
+def _startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
     """Return the VMs that this node may start now. VMs of other nodes matter only if VMs have different start orders."""
     rows, instances = s.replica.ledger.placements, s.instances.vms
     wanted = [
@@ -258,7 +258,7 @@ def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | Non
     return instance or next((found for said in inventories.values() if (found := said.instance_of(row.vm)) is not None), None)
 
 
-def _defined(s: State, row: Placed) -> bool:
+def _defined(s: VmsScope, row: Placed) -> bool:
     """Return True if this node has the VM's definition, which the hypervisor needs to start the VM."""
     return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.have
 
@@ -267,8 +267,8 @@ def _wanted(row: Placed) -> bool:
     return row.on and not row.frozen and row.to == 0
 
 
-def _carry_out(s: State, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
-    ticket, generation = s.out.ticket(), row.generation if row is not None and not instance.notes else 0
+def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
+    ticket, generation = s.out.ticket(Owner.INSTANCES), row.generation if row is not None and not instance.notes else 0
     instance.begin(ticket, operation, generation)
     s.instances.begun += 1
     until = Until(s.group.ring, s.lease.ends or Instant(0))
@@ -299,7 +299,7 @@ def _carry_out(s: State, name: VmName, instance: Instance, operation: Operation,
             s.out.do(MigrateVm(ticket, name, row.to, address, until, Reason.ORDERED, instance.vm.uuid))
 
 
-def _why_suspended(s: State, instance: Instance, row: Placed | None) -> Reason:
+def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
     if instance.rogue or s.mode is Mode.LEAVING:
         return Reason.STRAY if instance.rogue else Reason.LEAVING
     if s.instances.since is not None or s.instances.held:
@@ -316,11 +316,8 @@ DONE = {
 }
 
 
-def finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record the outcome of an operation or of a watchdog feed. Return False if the ticket is of neither."""
-    if ticket == s.watchdog.feeding:
-        s.watchdog.feeding = None
-        return True
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the outcome of an operation. Return False if a newer operation has replaced it."""
     instance = next((instance for instance in s.instances.vms.values() if instance.ticket == ticket), None)
     if instance is None or instance.operation is None:
         return False
@@ -338,25 +335,22 @@ def finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
 # -- inventory for the other members
 
 
-def say(s: State, now: Instant) -> None:
+def say(s: VmsScope, now: Instant) -> None:
     """Send the inventory to the other members if it has changed."""
     if not s.config.care.hypervisor or not s.group.settled or s.me not in s.group.peers:
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
     named = unlisted.named(s)
-    compared = (instances.turn, instances.begun, instances.known, named, at, tuple(s.definitions.refused.items()))
-    if compared == instances.compared:
+    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
         return
     told = instances.told
     said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions.refused, named), at=at)
     if said != told or _overtaken(s, told):
         instances.told, instances.turn = said, instances.turn + 1
         s.out.do(Multicast(said))
-    else:
-        instances.compared = compared
 
 
-def _overtaken(s: State, told: Inventory) -> bool:
+def _overtaken(s: VmsScope, told: Inventory) -> bool:
     """Return True if the master waits for a new inventory, because the row of a VM here has changed since the last one."""
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
@@ -369,7 +363,7 @@ def _overtaken(s: State, told: Inventory) -> bool:
     return any(old or told.at.index < changed.get(name, 0) for name in mine)
 
 
-def stopping(s: State, now: Instant) -> bool:
+def stopping(s: VmsScope, now: Instant) -> bool:
     """Return True if this leaving node must shut down its VMs, because they cannot, or must not, be moved off in time."""
     how = s.config.care.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
@@ -377,14 +371,14 @@ def stopping(s: State, now: Instant) -> bool:
     return how is OnShutdown.STOP or now >= s.departure.emptying + EMPTYING_MS or nobody_takes(s)
 
 
-def nobody_takes(s: State) -> bool:
+def nobody_takes(s: VmsScope) -> bool:
     """Return True if no member can take VMs, because all others leave or are in maintenance. It is then useless to wait."""
     maintenance = s.replica.ledger.maintenance
     able = [node for node in s.group.present if node not in maintenance and s.group.peers[node].capacity is not None]
     return s.me in maintenance and not able and not any(row.to for row in s.replica.ledger.on(s.me))
 
 
-def deadline(s: State) -> list[Instant]:
+def deadline(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
     at = _due(s.instances)
     if s.instances.any and (over := _abandoned_at(s)) is not None:

@@ -7,12 +7,12 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def judge(s: State, sure: bool) -> None:
+def judge(s: VmsScope, sure: bool) -> None:
     """Determine which instances are foreign, and which have the newest memory of their VM. `sure`: this node has a lease and an
     open ledger.
 
@@ -24,7 +24,7 @@ def judge(s: State, sure: bool) -> None:
         instance.fresh = up_to_date(s, instance, s.replica.ledger.row_of(instance.vm))
 
 
-def _judge(s: State, name: VmName, instance: Instance, sure: bool) -> None:
+def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     """Determine whether the instance is foreign.
 
     An instance with our label was managed. Only a committed change makes it foreign: until then another node may start its VM.
@@ -41,13 +41,13 @@ def _judge(s: State, name: VmName, instance: Instance, sure: bool) -> None:
     instance.foreign = stranger and free
 
 
-def listed(s: State, defined: tuple[tuple[VmName, str], ...], saved: tuple[tuple[VmName, int], ...]) -> None:
+def listed(s: VmsScope, defined: tuple[tuple[VmName, str], ...], saved: tuple[tuple[VmName, int], ...]) -> None:
     """Take in the hypervisor's complete lists of definitions and of saved memories."""
     s.instances.defined, s.instances.saved = dict(defined), dict(saved)
     s.instances.undefined -= s.instances.defined.keys()
 
 
-def seen(s: State, name: VmName, uuid: str, saved: int) -> None:
+def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
     """Take in a new or removed definition, or a change of the VM's saved memory. If a VM belongs here and its definition is
     gone, a user removed it: this daemon undefines only other VMs."""
     instances, row = s.instances, s.replica.ledger.placements.get(name)
@@ -61,7 +61,7 @@ def seen(s: State, name: VmName, uuid: str, saved: int) -> None:
         instances.undefined.add(name)
 
 
-def amends(s: State, instance: Instance, named: bool, now: Instant) -> Operation | None:
+def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
     """Return the next operation to undo what this node did to a foreign instance: resume it, or remove its label. If another
     member has an instance of the same VM, this one is not resumed, because only the user can decide which one must run."""
     if instance.ticket is not None or now < instance.retry_at:
@@ -71,20 +71,20 @@ def amends(s: State, instance: Instance, named: bool, now: Instant) -> Operation
     return Operation.MARK if instance.generation and not named else None
 
 
-def alone(s: State, vm: Vm, node: NodeId) -> bool:
+def alone(s: VmsScope, vm: Vm, node: NodeId) -> bool:
     """Return True if all members except `node` have complete inventories without an instance of this VM."""
     others = [each for each in s.group.present if each != node]
     return all(complete(s, each) and s.group.peers[each].inventory.instance_of(vm) is None for each in others)
 
 
-def unheard(s: State, instance: Instance, row: Placed | None) -> bool:
+def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return True if this node knows of no other node that runs or would start the VM: the instance has no label, and the VM
     is not in the ledger or is shut down there. So its memory stays up to date while this node is lost (safety.md, rule 13)."""
     free = row is None or (row.node == s.me and not (row.on or row.to or row.frozen))
     return free and not (instance.generation or instance.rogue or instance.foreign)
 
 
-def up_to_date(s: State, instance: Instance, row: Placed | None) -> int:
+def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     """Return the generation in which an instance without a label has the newest memory of its VM, or 0 if there is none.
 
     An adopted VM starts with generation 1, and each move to another node raises the generation. So a placement here in the
@@ -96,7 +96,7 @@ def up_to_date(s: State, instance: Instance, row: Placed | None) -> int:
     return instance.fresh if here else 0
 
 
-def by_hand(s: State, instance: Instance, row: Placed, other: Report | None) -> bool:
+def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
     """Return True if the instance is rogue: it runs or is starting, and this daemon did not start it. If two instances run
     during a move, the rogue one lacks the placement's label. If the labels do not decide, it is the one on the source node."""
     if instance.rogue or not (instance.state is VmState.RUNNING or _is_started(instance)):
@@ -118,7 +118,7 @@ def _is_started(instance: Instance) -> bool:
     return instance.state is VmState.SUSPENDED and instance.pause is Pause.STARTING and not ours
 
 
-def found(s: State, instance: Instance, row: Placed) -> None:
+def found(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Mark the instance as rogue, and report that to the other members."""
     instance.rogue = True
     s.instances.turn += 1

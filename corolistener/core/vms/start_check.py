@@ -5,12 +5,12 @@ from collections.abc import Iterable
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.model.rows import Placed
-from corolistener.core.state import State
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 
-def objection(s: State, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
+def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
     """Return the reason why this VM must not be started here now, or '' if it may be started.
 
     The UUID identifies the VM, not the name (`uuid` '': only the name is known). A VM that the ledger does not know may start,
@@ -36,7 +36,7 @@ def objection(s: State, name: VmName, now: Instant, uuid: str = "", sharing: Ite
     return next(filter(None, (_writes(s, other) for other in others)), "")
 
 
-def _displaced(s: State, row: Placed, instance: Instance | None) -> str:
+def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     """Return the reason why a user must not start this VM of the ledger here, or ''."""
     name = row.vm.name
     if s.instances.held:
@@ -53,7 +53,7 @@ def _displaced(s: State, row: Placed, instance: Instance | None) -> str:
     return "" if row.node == s.me else f"{name} belongs on node {row.node}"
 
 
-def _writes(s: State, row: Placed) -> str:
+def _writes(s: VmsScope, row: Placed) -> str:
     """Return the reason why other VMs must not write to this VM's disks, or '' if this VM is shut down everywhere."""
     peers = [s.group.peers[node].inventory for node in s.group.present]
     there = any(said.instance_of(row.vm) is not None for said in peers)

@@ -3,10 +3,10 @@
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
 from corolistener.core.vms import inventory, pauses
 from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance
 from corolistener.core.vms.pauses import TROUBLES
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
@@ -14,7 +14,7 @@ PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
 least 2.5 minutes. The lower limit is for a VM with a storage that this node does not reach."""
 
 
-def noted(s: State, instance: Instance, now: Instant) -> None:
+def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Apply the timeouts for ends without a known cause and for recovery from pauses. Log new crashes and pauses."""
     if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
         s.instances.turn += 1
@@ -29,7 +29,7 @@ def noted(s: State, instance: Instance, now: Instant) -> None:
             s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.why, times=instance.pauses)
 
 
-def _helpless(s: State, instance: Instance, row: Placed) -> bool:
+def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """Return True if another node should try, because too many resumes failed. The instance stays until a node takes the VM."""
     if instance.elsewhere == row.generation or instance.state is not VmState.SUSPENDED or instance.pause not in TROUBLES:
         return False
@@ -38,7 +38,7 @@ def _helpless(s: State, instance: Instance, row: Placed) -> bool:
     return instance.pauses >= (PAUSES_MOST if reached else PAUSES_MOST_UNREACHED)
 
 
-def troubled(s: State, instance: Instance, row: Placed) -> None:
+def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Give up a VM that fails too often, try again after a new placement, and forget a move that has ended."""
     if (instance.exhausted and instance.exhausted != row.generation) or (instance.failing and row.node != s.me):
         instance.asked_again()
@@ -70,7 +70,7 @@ def troubled(s: State, instance: Instance, row: Placed) -> None:
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)
 
 
-def _hindered(s: State, instance: Instance, row: Placed) -> str:
+def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
     if instance.state is VmState.SUSPENDED:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}

@@ -7,11 +7,11 @@ its disk, where the next daemon process finds it. Rules: safety.md, rule 13."""
 
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Version
-from corolistener.core.state import State
+from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 
-def unknown(s: State, name: VmName) -> bool:
+def unknown(s: VmsScope, name: VmName) -> bool:
     """Return True if no ledger that this node ever had contains this VM, and no label shows an earlier placement.
 
     A node whose disk lost the ledger looks like a new node. Only the label in the VM's metadata shows the difference.
@@ -21,18 +21,18 @@ def unknown(s: State, name: VmName) -> bool:
     return s.replica.blank and not s.instances.taken_in and unlabelled and name not in s.replica.ledger.placements
 
 
-def spared(s: State, name: VmName, now: Instant) -> bool:
+def spared(s: VmsScope, name: VmName, now: Instant) -> bool:
     """Return True if the VM may keep running although this node has no lease yet."""
     return not over(s, now) and unknown(s, name)
 
 
-def over(s: State, now: Instant) -> bool:
+def over(s: VmsScope, now: Instant) -> bool:
     """Return True if the exception has ended: this process had a lease and lost it, or the node leaves after it reported its
     VMs. All VMs are then suspended."""
     return (s.lease.ever_held and not s.lease.valid(now)) or (s.mode is Mode.LEAVING and named(s))
 
 
-def named(s: State) -> bool:
+def named(s: VmsScope) -> bool:
     """Return True if this node reports VMs that no ledger knows, so that other members may adopt them.
 
     The node first needs a lease, and a ledger on its own disk. The next daemon process then starts with a ledger and makes no
@@ -41,7 +41,7 @@ def named(s: State) -> bool:
     return not s.replica.blank or (s.lease.ever_held and s.replica.stored != Version())
 
 
-def responsible(s: State) -> bool:
+def responsible(s: VmsScope) -> bool:
     """Return True if there is, or may be, an instance here that a ledger may know."""
     instances = [(name, instance) for name, instance in s.instances.vms.items() if not instance.foreign]
     return any(

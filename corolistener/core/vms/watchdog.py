@@ -3,13 +3,15 @@
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, Until
+from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.state import State
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms import unlisted
-from corolistener.ids import Instant
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, Ticket
 
 
-def feed(s: State, now: Instant) -> None:
+def feed(s: VmsScope, now: Instant) -> None:
     """Feed the watchdog if this node has a lease and is admitted, or if all VMs are confirmed suspended. Else let it starve."""
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
@@ -23,28 +25,34 @@ def feed(s: State, now: Instant) -> None:
         return
     s.watchdog.starving = None
     s.out.told.pop("starving", None)
-    s.watchdog.feeding = s.out.ticket()
+    s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
     s.out.do(FeedWatchdog(s.watchdog.feeding, until))
 
 
-def suspended(s: State) -> bool:
+def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the end of the only feed in flight. A failed feed needs no retry, because the next one follows soon."""
+    s.watchdog.feeding = None
+    return True
+
+
+def suspended(s: VmsScope) -> bool:
     """Return True if certainly no VM executes here. Without a hypervisor that is certain only if the ledger has no VM here."""
     return s.instances.quiet if s.config.care.hypervisor else not s.replica.ledger.at.get(s.me)
 
 
-def spared(s: State, now: Instant) -> bool:
+def spared(s: VmsScope, now: Instant) -> bool:
     """Return True if only VMs that no ledger knows execute here, and all others are suspended."""
     instances = s.instances
     return instances.known and all(instance.quiet or unlisted.spared(s, name, now) for name, instance in instances.vms.items())
 
 
-def armed(s: State, timeout_ms: int) -> None:
+def armed(s: VmsScope, timeout_ms: int) -> None:
     """Record the timeout of the watchdog, 0 without one. The other members must know it."""
     s.out.hello = s.out.hello or timeout_ms != s.watchdog.timeout_ms
     s.watchdog.timeout_ms = timeout_ms
 
 
-def disarm(s: State) -> bool:
+def disarm(s: VmsScope) -> bool:
     """Stop the watchdog before `Farewell`, when the ledger has committed it as unarmed. Return True if nothing is left to do.
 
     The watchdog stays armed if a VM may be moving to this node: `Farewell` is then no proof (proofs.farewell), and no daemon

@@ -1,0 +1,18 @@
+"""The data that the room `configuration` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.configuration.changes import Changes, InForce
+from corolistener.core.configuration.local_file import LocalFile
+from corolistener.core.configuration.transaction import Transaction
+from corolistener.core.fencing.scope import FencingScope
+
+
+@dataclass(slots=True, kw_only=True)
+class ConfigurationScope(FencingScope):
+    """Adds corosync.conf and its changes."""
+
+    in_force: InForce
+    changes: Changes = field(default_factory=Changes)
+    transaction: Transaction = field(default_factory=Transaction)
+    local_file: LocalFile

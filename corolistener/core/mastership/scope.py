@@ -1,0 +1,19 @@
+"""The data that the room `mastership` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.mastership.duties import Duties
+from corolistener.core.mastership.role import Ability, Elected, Holders, Role, Standby
+from corolistener.core.vms.scope import VmsScope
+
+
+@dataclass(slots=True, kw_only=True)
+class MastershipScope(VmsScope):
+    """Adds the election and the duties of a master."""
+
+    elected: Elected
+    holders: Holders = field(default_factory=Holders)
+    role: Role
+    duties: Duties = field(default_factory=Duties)
+    standby: Standby = field(default_factory=Standby)
+    ability: Ability = field(default_factory=Ability)

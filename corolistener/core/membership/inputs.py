@@ -1,0 +1,101 @@
+"""The few values of higher rooms that lower rooms read. Nothing else of those rooms is visible to them.
+
+A heartbeat acknowledges the ledger, and a quorum is counted against corosync.conf. So these values cannot come from below. All
+are read-only, and mypy checks that the objects of the higher rooms provide them (decisions/0020)."""
+
+from collections.abc import Mapping, Set
+from typing import Protocol
+
+from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
+from corolistener.core.model.rows import Ledger, Version
+from corolistener.core.model.vm import Vm
+from corolistener.ids import Instant, NodeId, VmName
+
+
+class ReplicaInput(Protocol):
+    """What this node has of the ledger, and how much of it is stored and committed."""
+
+    @property
+    def ledger(self) -> Ledger: ...
+    @property
+    def stored(self) -> Version: ...
+    @property
+    def reached(self) -> int: ...
+    @property
+    def sure(self) -> frozenset[NodeId]: ...
+
+
+class InForceInput(Protocol):
+    """The nodelist that the members have agreed on."""
+
+    @property
+    def nodes(self) -> tuple[NodeEntry, ...]: ...
+
+
+class LocalFileInput(Protocol):
+    """The corosync.conf on this node's disk."""
+
+    @property
+    def file(self) -> ConfigId: ...
+    @property
+    def cluster(self) -> Cluster: ...
+
+
+class WatchdogInput(Protocol):
+    """What this node announces about its watchdog."""
+
+    @property
+    def timeout_ms(self) -> int: ...
+    @property
+    def declared_off(self) -> bool: ...
+
+
+class InstanceInput(Protocol):
+    """The VM of an instance."""
+
+    @property
+    def vm(self) -> Vm: ...
+
+
+class InstancesInput(Protocol):
+    """The VMs that have an instance on this node."""
+
+    @property
+    def vms(self) -> Mapping[VmName, InstanceInput]: ...
+
+
+class ElectedInput(Protocol):
+    """The master, and the first master since the cluster started."""
+
+    @property
+    def master(self) -> NodeId | None: ...
+    @property
+    def first(self) -> NodeId: ...
+
+
+class HoldersInput(Protocol):
+    """The nodes that may still run the service."""
+
+    @property
+    def possible(self) -> Mapping[NodeId, Instant | None]: ...
+    @property
+    def unattended(self) -> Set[NodeId]: ...
+
+
+class RoleInput(Protocol):
+    """Whether this node acts as master, and when it leaves."""
+
+    @property
+    def acting(self) -> bool: ...
+    @property
+    def farewell_at(self) -> Instant | None: ...
+
+
+class DutiesInput(Protocol):
+    """How far this node has taken the duties of a master."""
+
+    @property
+    def nothing_held(self) -> bool: ...
+    @property
+    def service_fails(self) -> bool: ...
+    def taken(self, addressed: bool) -> bool: ...

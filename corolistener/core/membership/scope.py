@@ -1,0 +1,96 @@
+"""The data that the room `membership` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.membership import inputs
+from corolistener.core.membership.group import Group
+from corolistener.core.membership.lease import Lease, Recount
+from corolistener.core.membership.links import Connectivity
+from corolistener.core.membership.processes import Processes
+from corolistener.core.membership.standing import Standing
+from corolistener.core.model.config import Config, NodeEntry
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.priorities import rank
+from corolistener.core.model.quorum import Quorum
+from corolistener.core.model.view import View
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Out
+from corolistener.core.protocol.reasons import Reason
+from corolistener.ids import Instant, NodeId
+
+
+@dataclass(slots=True)
+class Pace:
+    """When the core was called, and when it must be called again."""
+
+    last_step: Instant = Instant(0)
+    deadline: Instant | None = None
+    """Latest time of the next step if no event arrives."""
+    due: Instant | None = None
+    """Latest time of the next full pass if no event arrives. Heartbeats and watchdog feeding continue without a pass."""
+    silent: bool = False
+    """The last pass left nothing to do: without new events, another pass would do nothing either."""
+
+
+@dataclass(slots=True, kw_only=True)
+class MembershipScope:
+    """What every room may read: the settings, membership's data, and the inputs from higher rooms."""
+
+    config: Config
+    out: Out = field(default_factory=Out)
+    pace: Pace = field(default_factory=Pace)
+    mode: Mode = Mode.ADOPTING
+    why_not: Reason = Reason.NOT_MASTER
+    """Why this node does not act, or why it last stopped acting."""
+    adopt_until: Instant | None = None
+    """Until then, a new daemon leaves what the former process held as it is."""
+
+    group: Group
+    processes: Processes
+    quorum: Quorum = field(default_factory=Quorum)
+    recount: Recount = field(default_factory=Recount)
+    lease: Lease
+    standing: Standing = field(default_factory=Standing)
+    connectivity: Connectivity = field(default_factory=Connectivity)
+    bad: dict[NodeId, int] = field(default_factory=dict)
+    """How many invalid messages each node has sent."""
+
+    replica: inputs.ReplicaInput
+    in_force: inputs.InForceInput
+    local_file: inputs.LocalFileInput
+    instances: inputs.InstancesInput
+    watchdog: inputs.WatchdogInput
+    elected: inputs.ElectedInput
+    holders: inputs.HoldersInput
+    role: inputs.RoleInput
+    duties: inputs.DutiesInput
+
+    @property
+    def me(self) -> NodeId:
+        return self.config.me
+
+    @property
+    def matched(self) -> bool:
+        """Return whether corosync's last quorum report is about the current ring."""
+        return self.quorum.ring == self.group.ring and self.group.joined
+
+    @property
+    def quorate(self) -> bool:
+        """Return whether the current ring is quorate, by a report about this ring."""
+        return self.matched and self.quorum.quorate
+
+    def entry(self, node: NodeId) -> NodeEntry | None:
+        return next((entry for entry in self.in_force.nodes if entry.id == node), None)
+
+    def view(self) -> View:
+        """Return the view that every member of this ring agrees on."""
+        present = set(self.group.present)
+        ranked = tuple(entry.id for entry in rank(e for e in self.in_force.nodes if e.id in present))
+        return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
+
+    def tell(self, key: str, code: NoteCode, **fields: object) -> None:
+        """Write a log entry only if it differs from the last one with this key."""
+        text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
+        if self.out.told.get(key) != text:
+            self.out.told[key] = text
+            self.out.note(code, **fields)

@@ -1,0 +1,13 @@
+"""The data that the room `operators` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.operators.pending import PendingRequests
+from corolistener.core.recovery.scope import RecoveryScope
+
+
+@dataclass(slots=True, kw_only=True)
+class OperatorsScope(RecoveryScope):
+    """Adds the requests of operators."""
+
+    requests: PendingRequests = field(default_factory=PendingRequests)

@@ -1,0 +1,49 @@
+"""Table of the owners of tickets, and the function of each owner that takes the outcome of an action."""
+
+from collections.abc import Callable
+
+from corolistener.core.configuration import coordinator
+from corolistener.core.fencing import agents
+from corolistener.core.ledger import replication
+from corolistener.core.mastership import mastership, standby
+from corolistener.core.membership import connectivity
+from corolistener.core.operators import orders
+from corolistener.core.protocol.events import Finished, Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.state import State
+from corolistener.core.vms import reconciler, watchdog
+from corolistener.ids import Instant, Ticket
+
+
+def _definitions(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    return s.definitions.finished(ticket, outcome, now, s.config.timing.retry_most_ms, s.out)
+
+
+def _local_file(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    return s.local_file.finished(ticket, outcome, now, s.config.timing, s.out)
+
+
+OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
+    Owner.CONNECTIVITY: connectivity.finished,
+    Owner.REPLICA: replication.written,
+    Owner.DEFINITIONS: _definitions,
+    Owner.AGENTS: agents.fenced,
+    Owner.TRANSACTION: coordinator.finished,
+    Owner.LOCAL_FILE: _local_file,
+    Owner.INSTANCES: reconciler.finished,
+    Owner.WATCHDOG: watchdog.fed,
+    Owner.DUTIES: mastership.finished,
+    Owner.STANDBY: standby.finished,
+    Owner.REQUESTS: orders.finished,
+}
+"""Each function returns False if its room no longer waits for this ticket."""
+
+
+def deliver(s: State, event: Finished, now: Instant) -> None:
+    """Pass an outcome to the owner of its ticket. Log a failure that no room waits for."""
+    owner, outcome = s.out.owners.pop(event.ticket, None), event.outcome
+    if owner is not None and OWNERS[owner](s, event.ticket, outcome, now):
+        return
+    if outcome.result in (Result.FAILED, Result.TIMED_OUT):
+        s.out.note(NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)

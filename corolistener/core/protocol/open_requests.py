@@ -1,0 +1,54 @@
+"""How a node forwards an operator's request to the master: every request gets exactly one final answer, in bounded time."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from corolistener.core.protocol.actions import Answer, Multicast
+from corolistener.core.protocol.messages import Ordered, Proposed
+from corolistener.core.protocol.outbox import Out
+from corolistener.ids import Instant, NodeId
+
+
+def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | None:
+    """Return the refusal of a request if no master can get it now, else None."""
+    if quorate and master is not None:
+        return None
+    why = "no node is master" if quorate else "this partition has no quorum"
+    return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
+
+
+@dataclass(slots=True)
+class OpenRequests:
+    """Requests that were made at this node and have no final answer yet.
+
+    `listing`: the command that shows whether a request took effect. `until`: when each request times out, by its number."""
+
+    listing: str
+    until: dict[int, Instant] = field(default_factory=dict)
+
+    def __contains__(self, number: int) -> bool:
+        return number in self.until
+
+    def send(self, message: Ordered | Proposed, until: Instant, out: Out) -> None:
+        """Send a request to all members, and wait for its answer."""
+        self.until[message.request] = until
+        out.do(Multicast(message))
+
+    def answer(self, number: int, code: str, fields: tuple[tuple[str, str], ...], out: Out) -> None:
+        """Give the final answer, unless the request already has one."""
+        if self.until.pop(number, None) is not None:
+            out.do(Answer(number, True, code, fields))
+
+    def abandon(self, code: str, why: str, out: Out) -> None:
+        """Answer all requests, because the master has forgotten them. Each may still take effect."""
+        for number in list(self.until):
+            self._unknown(number, code, why, out)
+
+    def expire(self, now: Instant, out: Out) -> Iterable[Instant]:
+        """Answer the requests whose time is over. Return when the others time out."""
+        for number in [number for number, until in self.until.items() if now >= until]:
+            self._unknown(number, "timed-out", "no answer in time", out)
+        return self.until.values()
+
+    def _unknown(self, number: int, code: str, why: str, out: Out) -> None:
+        self.answer(number, code, (("why", f"{why}; look at `corolistener {self.listing}` before asking again"),), out)

@@ -1,0 +1,14 @@
+"""The data that the room `status` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass
+
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.ids import Instant
+
+
+@dataclass(slots=True, kw_only=True)
+class StatusScope(OperatorsScope):
+    """Adds the time of the next reminder."""
+
+    remind_at: Instant | None = None
+    """When the master next logs which VMs wait."""

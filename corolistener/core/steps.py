@@ -1,0 +1,148 @@
+"""The level-triggered pass: the steps of all rooms, in the order in which they run, each with the reason for its place.
+
+A step returns the times at which it must run again if no event arrives. Times that are not in the future are ignored."""
+
+from collections.abc import Callable, Iterable
+
+from corolistener.core import passes, reactions
+from corolistener.core.configuration import coordinator
+from corolistener.core.fencing import agents, eviction, proofs
+from corolistener.core.ledger import replication
+from corolistener.core.mastership import ability, mastership, service_limits, standby
+from corolistener.core.membership import connectivity, recount, view_changes
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.operators import orders
+from corolistener.core.recovery import migration, relocation
+from corolistener.core.state import State
+from corolistener.core.status import reminders
+from corolistener.core.vms import departure, reconciler, watchdog
+from corolistener.ids import Instant
+
+Deadlines = Iterable[Instant | None]
+
+
+def _departure(s: State, now: Instant) -> Deadlines:
+    """First, because every later step depends on whether this node is leaving."""
+    departure.proceed(s, now)
+    return departure.deadline(s)
+
+
+def _membership(s: State, now: Instant) -> Deadlines:
+    """Before all steps that need the lease. The heartbeat is also sent before their long messages (safety.md, rule 5)."""
+    if not s.group.joined:
+        return ()
+    if s.role.farewell_at is None:
+        reactions.take(s, view_changes.keep_up(s, now), now)
+        coordinator.report(s)
+        view_changes.declare_absent(s, now)
+    return view_changes.deadline(s, now)
+
+
+def _mastership(s: State, now: Instant) -> Deadlines:
+    """Before all work of the master, because it decides whether this node acts. The cloud IP moves before slower work."""
+    service_limits.believed(s)
+    ability.proceed(s, now)
+    mastership.act(s, now)
+    mastership.forget(s, now)
+    mastership.fulfil(s, now)
+    standby.proceed(s, now)
+    return *mastership.deadline(s), service_limits.deadline(s), ability.deadline(s), s.standby.deadline()
+
+
+def _configuration(s: State, now: Instant) -> Deadlines:
+    """After mastership, because corosync.conf changes only when the master has taken its duties."""
+    coordinator.transaction(s, now)
+    return coordinator.deadline(s)
+
+
+def _requests(s: State, now: Instant) -> Deadlines:
+    """Timeouts of operator requests. No other step depends on them."""
+    return *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
+
+
+def _announcements(s: State, now: Instant) -> Deadlines:
+    """After configuration, because the master readmits no node during a transaction."""
+    mastership.say(s, now)
+    return (s.role.farewell_at,)
+
+
+def _ledger(s: State, now: Instant) -> Deadlines:
+    """Before the VMs, so that the write that commits a placement starts as early as possible."""
+    replication.keep(s, now)
+    return replication.deadline(s), *s.definitions.deadline()
+
+
+def _vms(s: State, now: Instant) -> Deadlines:
+    """The watchdog and the inventory come after the operations, because an operation in flight may make a VM run."""
+    reconciler.reconcile(s, now)
+    watchdog.feed(s, now)
+    reconciler.say(s, now)
+    return reconciler.deadline(s)
+
+
+def _reminders(s: State, now: Instant) -> Deadlines:
+    """Only writes to the log."""
+    reminders.remind(s, now)
+    return reminders.deadline(s)
+
+
+def _fencing(s: State, now: Instant) -> Deadlines:
+    """Before recovery, so that a new proof and the placements that follow from it are one change of the ledger."""
+    proofs.count_absence(s, now)
+    agents.proceed(s, now)
+    return *agents.deadline(s), *proofs.deadline(s, now)
+
+
+def _recovery(s: State, now: Instant) -> Deadlines:
+    """After this node's own VMs, so that their suspension is dispatched before a change of the ledger."""
+    relocation.decide(s, now, lambda: orders.next_rows(s))
+    return migration.due(s) if s.role.acting else ()
+
+
+def _corosync(s: State, now: Instant) -> Deadlines:
+    """Last, because these actions change the ring for which all other steps have decided."""
+    eviction.end(s, now)
+    recount.reconcile(s, now)
+    connectivity.reconcile(s, now)
+    return *eviction.deadline(s), recount.deadline(s), *connectivity.deadline(s)
+
+
+STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
+    _departure,
+    _membership,
+    _mastership,
+    _configuration,
+    _requests,
+    _announcements,
+    _ledger,
+    _vms,
+    _reminders,
+    _fencing,
+    _recovery,
+    _corosync,
+)
+
+
+def run(s: State, now: Instant) -> None:
+    """Run all steps, and record when the next pass is due."""
+    before = len(s.out.actions)
+    s.pace.due = _next([at for step in STEPS for at in step(s, now)], now)
+    s.pace.silent = all(map(passes.ends_there, s.out.actions[before:]))
+
+
+def deadline(s: State) -> Instant | None:
+    """Return when the core must be called again: for a heartbeat, the watchdog, the end of the lease, or a full pass."""
+    if s.mode is Mode.LEFT:
+        return None
+    beat_at = s.lease.next_at if s.lease.in_flight is None and s.group.joined else None
+    feed_at = s.watchdog.feed_at if s.watchdog.timeout_ms and s.watchdog.feeding is None else None
+    return _next((s.pace.due, s.lease.ends, beat_at, feed_at, s.lease.stalls_at(s.config.timing.stalled_ms)), s.pace.last_step)
+
+
+def _next(at: Deadlines, last: Instant) -> Instant | None:
+    """Return the first instant after the last step. This must be fast, because every step calls it."""
+    found = None
+    for instant in at:
+        if instant is not None and instant > last and (found is None or instant < found):
+            found = instant
+    return found

@@ -1,0 +1,16 @@
+"""The data that the room `vms` owns, and the data that it may read (decisions/0020)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.configuration.scope import ConfigurationScope
+from corolistener.core.vms.carrier import Leaving, Watchdog
+from corolistener.core.vms.instances import Instances
+
+
+@dataclass(slots=True, kw_only=True)
+class VmsScope(ConfigurationScope):
+    """Adds this node's instances, its watchdog and its departure."""
+
+    instances: Instances = field(default_factory=Instances)
+    watchdog: Watchdog = field(default_factory=Watchdog)
+    departure: Leaving = field(default_factory=Leaving)
