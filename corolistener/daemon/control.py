@@ -1,6 +1,7 @@
 """The server of the two control sockets in the run directory. It enforces permissions and limits.
 
-It decides nothing: it passes every request to the `Handler`. A client can end only its own connection.
+It decides nothing: it passes every request to the module that has registered its verb, else to the `Handler`. A client can
+end only its own connection.
 """
 
 import asyncio
@@ -14,10 +15,11 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
-from corolistener.daemon.asked import one_line, shown
+from corolistener.daemon.asked import check, one_line, shown
 from corolistener.daemon.readers import FRAME_MOST, PIECE, Readers, Snapshots, Spent
+from corolistener.daemon.sessions import Peer, Request, Session, Sessions
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, RequestRefused
 from corolistener.wire import listing
 from corolistener.wire.control import ADMIN, CLIENT, QUEUED, VERBS, Decoder, FrameError, answer_of, encode, request_of
@@ -36,25 +38,6 @@ UNSENT = 64 * 1024
 PEERCRED = struct.Struct("iII")
 PRIVATE = ".control"
 """A directory that only root can enter. A socket gets its owner and mode there, before clients can reach it."""
-
-
-class Peer(NamedTuple):
-    """The client's process, from SO_PEERCRED, and the name of the socket that it uses."""
-
-    pid: int
-    uid: int
-    gid: int
-    socket: str
-
-    @property
-    def admin(self) -> bool:
-        """Whether all verbs are permitted: the client uses the admin socket as root or as the daemon's own user."""
-        return self.socket == ADMIN and self.privileged
-
-    @property
-    def privileged(self) -> bool:
-        """Whether the client is served at once: it runs as root (like libvirt's hook) or as the daemon's own user."""
-        return self.uid in (0, os.geteuid())
 
 
 class Handler(Protocol):
@@ -83,6 +66,7 @@ class ControlServer:
         self._made: dict[Path, tuple[int, int]] = {}
         self._connections: set[Connection] = set()
         self.readers, self.snapshots = Readers(handler.note), Snapshots()
+        self.sessions = Sessions()
 
     async def start(self) -> None:
         """Start to listen. Raises EffectError if another daemon listens already, or if a socket cannot be created."""
@@ -168,12 +152,14 @@ class ControlServer:
             self.handler.note("control-full", {"connections": str(CONNECTIONS)})
             return False
         self._connections.add(connection)
+        self.sessions.open(connection.session)
         return True
 
     def forget(self, connection: "Connection") -> None:
         """Remove a connection that has ended."""
         self._connections.discard(connection)
         self.readers.forget(connection)
+        self.sessions.close(connection.session)
 
 
 class Connection(asyncio.Protocol):
@@ -196,7 +182,7 @@ class Connection(asyncio.Protocol):
         ours = transport.get_extra_info("socket")
         pid, uid, gid = PEERCRED.unpack(ours.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, PEERCRED.size))
         self.peer = Peer(pid, uid, gid, self._name)
-        self.uid = uid
+        self.uid, self.session = uid, Session(self.peer, self._send)
         if not self.peer.privileged:
             self._decoder = Decoder(FRAME_MOST)
         if not self._server.admit(self):
@@ -319,6 +305,11 @@ class Connection(asyncio.Protocol):
     async def _asked_for(self, verb: str, args: Frame, progress: Callable[[Frame], None]) -> Frame:
         """Return the handler's answer. Raises what `Handler.request` raises."""
         handler = self._server.handler
+        if (answer := self._server.sessions.answers.get(verb)) is not None:
+            check(verb, args)
+            if VERBS[verb] == ADMIN:
+                self._tell("request", verb=verb)
+            return await answer(Request(verb, args, self.session, progress))
         if verb != "status":
             return await handler.request(verb, args, progress, self.peer)
         status = handler.status()

@@ -24,10 +24,10 @@ from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX, VERSION_MAX
 from corolistener.daemon import vm_frames
 from corolistener.daemon.asked import check, shown
 from corolistener.daemon.clock import now
-from corolistener.daemon.control import Peer
 from corolistener.daemon.guarded import Guarded
 from corolistener.daemon.newcomers import NODES_MOST, Newcomers
 from corolistener.daemon.node import Node
+from corolistener.daemon.sessions import Peer
 from corolistener.effects.pull_server import TOKENS_MOST, PullServer
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName

@@ -57,6 +57,23 @@ that is. Nodes are ids, groups are names.
 
 The manual page corolistener-json(7) describes every key of the last three answers. It is made from cli/json_keys. Keys are
 stable, and newer versions may add keys.
+
+Membership (behaviour/cman.md). The first three belong to the client socket:
+
+    info             answers the cluster's name, votes and flags
+    nodes            answers {nodes}
+    reply-shutdown   yes (true, false) and reason: a voter's answer to the event TRY_SHUTDOWN
+    expected         votes
+    votes            node, votes
+    kill             node, reason
+    leave            removed, forced (true, false)
+    reload           distributes this node's corosync.conf
+    debug            room, level
+
+Services for programs (docs/client.md). An event is a frame without an id: {"event": "MASTER", "node": 2}.
+
+    subscribe        if wanted name, and voter: false. Events follow. Answers {voter}
+    services         answers {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
 """
 
 from __future__ import annotations
@@ -87,6 +104,8 @@ VERBS = {
     "vms": CLIENT,
     "plan": CLIENT,
     "may-start": CLIENT,
+    "subscribe": CLIENT,
+    "services": CLIENT,
     "config-push": ADMIN,
     "config-revert": ADMIN,
     "node-add": ADMIN,
@@ -106,6 +125,15 @@ VERBS = {
     "join-token": ADMIN,
     "prepare-restart": ADMIN,
     "journal-dump": ADMIN,
+    "info": CLIENT,
+    "nodes": CLIENT,
+    "reply-shutdown": CLIENT,
+    "expected": ADMIN,
+    "votes": ADMIN,
+    "kill": ADMIN,
+    "leave": ADMIN,
+    "reload": ADMIN,
+    "debug": ADMIN,
 }
 """The socket each verb needs; what CLIENT allows, ADMIN allows too."""
 PROGRESS = {

@@ -175,7 +175,7 @@ class Asker:
         except ConnectionResetError:
             data = b""
         for frame in line.decoder.feed(data):
-            if "progress" not in frame:
+            if "progress" not in frame and "event" not in frame:
                 self._judge(line, frame)
         if not data:
             if (line.waits and not line.torn) or not line.ends:

@@ -36,6 +36,8 @@ quorum {
 
 VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "status": ({},),
+    "subscribe": ({"name": "fuzz", "voter": False},),
+    "services": ({},),
     "vms": ({}, {"names": ["web", "db"]}, {"node": 1, "after": "a", "most": 7}, {"most": 0}),
     "plan": ({"lose": [2]}, {"drain": 2}),
     "may-start": ({"vm": "fuzz"}, {"vm": "fuzz", "uuid": "6a0b8c1e-0000-4000-8000-000000000001", "disks": ["/a", "/b"]}),
@@ -64,6 +66,15 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "join-token": ({}, {"adds": 16}),
     "prepare-restart": ({},),
     "journal-dump": ({"secrets": False},),
+    "info": ({},),
+    "nodes": ({},),
+    "reply-shutdown": ({"yes": False, "reason": "fuzz"},),
+    "expected": ({"votes": NOBODY},),
+    "votes": ({"node": NOBODY, "votes": NOBODY},),
+    "kill": ({"node": NOBODY, "reason": 7},),
+    "leave": ({"removed": "never", "forced": "never"},),
+    "reload": ({},),
+    "debug": ({"room": "fuzz", "level": "info"},),
 }
 """Valid arguments by verb. The daemon's rules refuse these requests, or the requests change little."""
 SELDOM = {"journal-dump": 0.02, "panic": 0.1}

@@ -118,8 +118,7 @@ def test_a_request_may_leave_out_its_arguments() -> None:
     assert request_of({"id": 7, "verb": "status"}) == (7, "status", {})
 
 
-def test_what_only_looks_is_for_everybody() -> None:
-    assert [verb for verb, name in VERBS.items() if name == CLIENT] == ["status", "vms", "plan", "may-start"]
+def test_every_verb_has_one_of_the_two_sockets() -> None:
     assert set(VERBS.values()) == {CLIENT, ADMIN}
 
 

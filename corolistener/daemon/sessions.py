@@ -1,0 +1,138 @@
+"""The sessions of local programs: their names, their subscriptions to events, and the modules that answer their requests."""
+
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from corolistener.daemon.asked import shown
+from corolistener.errors import RequestRefused
+from corolistener.wire.control import ADMIN
+
+Frame = dict[str, Any]
+NAME_MOST = 64
+"""Maximum length in bytes of the name of a program, a barrier or a quorum device."""
+
+
+class Peer(NamedTuple):
+    """The client's process, from SO_PEERCRED, and the name of the socket that it uses."""
+
+    pid: int
+    uid: int
+    gid: int
+    socket: str
+
+    @property
+    def admin(self) -> bool:
+        """Whether all verbs are permitted: the client uses the admin socket as root or as the daemon's own user."""
+        return self.socket == ADMIN and self.privileged
+
+    @property
+    def privileged(self) -> bool:
+        """Whether the client is served at once: it runs as root (like libvirt's hook) or as the daemon's own user."""
+        return self.uid in (0, os.geteuid())
+
+
+@dataclass(eq=False, slots=True)
+class Session:
+    """One connection. `push` sends it an event and never blocks. `name` is chosen by the program, and may be empty."""
+
+    peer: Peer
+    push: Callable[[Frame], None]
+    name: str = ""
+    subscribed: bool = False
+    voter: bool = False
+    """Whether a shutdown of this node waits for the program's answer."""
+    ports: set[int] = field(default_factory=set)
+    closed: bool = False
+
+
+class Request(NamedTuple):
+    """A permitted request. `progress` sends a report before the answer."""
+
+    verb: str
+    args: Frame
+    session: Session
+    progress: Callable[[Frame], None]
+
+
+Answer = Callable[[Request], Awaitable[Frame]]
+"""Answers a request, or raises RequestRefused. It is cancelled when the client disconnects."""
+
+
+class Sessions:
+    """All open sessions. Other modules append their callbacks to `on_subscribe`, `on_close` and `on_publish`."""
+
+    def __init__(self) -> None:
+        self.answers: dict[str, Answer] = {"subscribe": self._subscribe, "services": self._services}
+        self.on_subscribe: list[Callable[[Session], None]] = []
+        self.on_close: list[Callable[[Session], None]] = []
+        self.on_publish: list[Callable[[Frame], None]] = []
+        self._open: dict[Session, None] = {}
+
+    def register(self, verb: str, answer: Answer) -> None:
+        """Let `answer` handle a verb. wire/control.VERBS decides on which socket the verb is permitted."""
+        self.answers[verb] = answer
+
+    def open(self, session: Session) -> None:
+        """Add the session of a new connection."""
+        self._open[session] = None
+
+    def close(self, session: Session) -> None:
+        """Remove the session of a connection that has ended."""
+        session.closed = True
+        if session in self._open:
+            del self._open[session]
+            for callback in self.on_close:
+                callback(session)
+
+    def voters(self) -> list[Session]:
+        """Return the sessions that vote on a shutdown, oldest first."""
+        return [session for session in self._open if session.voter]
+
+    def ports(self) -> list[int]:
+        """Return the ports that are bound on this node."""
+        return sorted(port for session in self._open for port in session.ports)
+
+    def publish(self, event: Frame) -> None:
+        """Send an event to all subscribers. Its key `event` is its kind."""
+        for session in list(self._open):
+            if session.subscribed:
+                session.push(event)
+        for callback in self.on_publish:
+            callback(event)
+
+    async def _subscribe(self, request: Request) -> Frame:
+        session, voter = request.session, request.args.get("voter", True)
+        if not isinstance(voter, bool):
+            raise RequestRefused("bad-request", f"voter: expected true or false, found {shown(voter)}")
+        if "name" in request.args:
+            session.name = name_in(request.args)
+        if not session.subscribed:
+            session.subscribed, session.voter = True, voter
+            for callback in self.on_subscribe:
+                callback(session)
+        return {"voter": session.voter}
+
+    async def _services(self, request: Request) -> Frame:
+        return {"services": [_described(each) for each in self._open if each is not request.session]}
+
+
+def _described(session: Session) -> Frame:
+    return {
+        "name": session.name,
+        "pid": session.peer.pid,
+        "uid": session.peer.uid,
+        "socket": session.peer.socket,
+        "ports": sorted(session.ports),
+        "subscribed": session.subscribed,
+        "voter": session.voter,
+    }
+
+
+def name_in(args: Frame) -> str:
+    """Return the argument `name`. Raises RequestRefused `bad-request`."""
+    name = args.get("name")
+    if not isinstance(name, str) or not name.isprintable() or not 0 < len(name.encode()) <= NAME_MOST:
+        raise RequestRefused("bad-request", f"name: expected one line of 1 to {NAME_MOST} bytes, found {shown(name)}")
+    return name
