@@ -92,7 +92,9 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
             return f"{name} is shut down, and its user started it on node {row.node}"
         image, users = image_of(row.vm), estate.users
         if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # operator requests may fail
-            return f"{name} is shut down, and its user has started it on node {users.began[image][0]}"
+            node = users.began[image][0]
+            if node == row.node or node in instances:  # else the start was undone: docs/sabotage.md, "What checkers accept"
+                return f"{name} is shut down, and its user has started it on node {node}"
         return f"{name} is shut down and runs on {running}" if running else None
     proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` checks the proof
     if (

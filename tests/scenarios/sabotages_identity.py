@@ -32,6 +32,6 @@ IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
         (adoption, "_begins", lambda draft, node, report: report.state is VmState.RUNNING)
     ],
     "what a user is starting is destroyed": [(rogues, "_is_started", lambda instance: False)],
-    "the only instance stays suspended because its user started it": [(adoption, "_may_follow", lambda s, row, node: False)],
+    "the only instance stays suspended because its user started it": [(adoption, "_may_follow", lambda *_: False)],
     "of two instances one is resumed": [(rogues, "alone", lambda s, vm, node: True)],
 }

@@ -158,6 +158,9 @@ def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows,
         raise Refusal("frozen", f"{order.name} is frozen: it {row.frozen}")
     if row.to:
         raise Refusal("moves", f"{order.name} is on its way from node {row.node} to node {row.to}")
+    if row.node not in s.group.present and presence.here(s, row.node):
+        why = f"{order.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
+        raise Refusal("busy", f"{why}; ask again in a moment")
     match order:
         case StartOrder(node=node):
             row = _started(s, row, node)

@@ -21,13 +21,13 @@ from corolistener.ids import NodeId, VmName
 NONE: frozenset[str] = frozenset()
 
 
-def takers(s: LedgerScope, without: Collection[NodeId] = ()) -> list[Capacity]:
-    """Return the members that may get VMs now, except those in `without`."""
+def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False) -> list[Capacity]:
+    """Return the members that may get VMs now, except those in `without`. `maintained`: also those in maintenance."""
     found = []
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
-        if able and peer.capacity is not None and node not in s.replica.ledger.maintenance and node not in without:
+        if able and peer.capacity is not None and (maintained or node not in s.replica.ledger.maintenance) and node not in without:
             taken = _taken(s, peer.inventory)
             found.append(replace(peer.capacity, lacks=peer.capacity.lacks | taken) if taken else peer.capacity)
     return found
@@ -93,9 +93,9 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
     return needs.migrating(row.vm) if report is not None and report.state is VmState.RUNNING else row.vm
 
 
-def fits(s: LedgerScope, vm: Vm, node: NodeId) -> str:
-    """Return why a VM cannot go to this node; '' if it can."""
-    able = [each for each in takers(s) if each.node == node]
+def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
+    """Return why a VM cannot go to this node; '' if it can. `there`: it is there already, so maintenance is no reason."""
+    able = [each for each in takers(s, maintained=there) if each.node == node]
     if not able:
         return f"node {node} takes no VMs now"
     owed = planner.plan(able, occupied(s, {vm.name}), [vm]).owed

@@ -142,7 +142,7 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
 def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
     """Return the placement as a member's report about its instance changes it."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
-        return replace(row, frozen=f"was started by hand on node {node}")
+        return replace(row, on=True, frozen=f"was started by hand on node {node}")
     if node not in row.holders:
         return row
     on, vm = row.on or begins, row.vm
@@ -216,7 +216,8 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
-    return row.on and free and not inputs.fits(s, needs.migrating(row.vm), node)  # its user has decided what it starts with
+    vm = needs.migrating(row.vm)  # its user has decided what it starts with
+    return row.on and free and not inputs.fits(s, vm, node, there=True)
 
 
 def _contested(row: Placed, reports: Iterable[Report]) -> bool:

@@ -1,0 +1,99 @@
+"""No request and no question of an operator may break a core, whatever the state of the cluster is.
+
+Random runs make few requests, and rarely in the seconds after a fault. So these tests copy the cores of random runs whenever
+they are in a new kind of situation, and try every request on the copy."""
+
+from collections.abc import Iterator
+
+from corolistener.core import invariants
+from corolistener.core.machine import Core
+from corolistener.core.placement.inputs import what_if
+from corolistener.core.protocol.events import Delivered
+from corolistener.core.protocol.messages import Ordered
+from corolistener.core.protocol.requests import (
+    FenceOrder,
+    ForgetOrder,
+    MaintenanceOrder,
+    MoveOrder,
+    Order,
+    Policy,
+    PolicyOrder,
+    StartOrder,
+    StopOrder,
+)
+from corolistener.core.state import State
+from corolistener.core.status.vms import Selection, carriers_of, vms_of
+from corolistener.engine.journal import snapshot
+from corolistener.ids import NodeId
+from corolistener.sim.seeds import FAULTS_MS, Played, draw
+from corolistener.sim.world import World
+
+SEEDS = 8
+
+
+def situation_of(s: State, node: NodeId) -> tuple[object, ...]:
+    """Return what distinguishes this node from others for a request."""
+    group, ledger, peer = s.group, s.replica.ledger, s.group.peers.get(node)
+    places = (group.pending, group.ring_nodes, group.members, ledger.known, ledger.proofs, ledger.maintenance)
+    return (node == s.me, peer and (peer.disallowed, peer.inventory.complete), *(node in each for each in places))
+
+
+def requests(s: State) -> Iterator[tuple[object, list[Order]]]:
+    """Yield all requests about the nodes and VMs of this cluster, grouped by their situation."""
+    nodes = {node: situation_of(s, node) for node in (NodeId(0), *(entry.id for entry in s.in_force.nodes))}
+    for node, there in nodes.items():
+        yield there, [FenceOrder(node), MaintenanceOrder(node, drain=True), MaintenanceOrder(node, on=False)]
+    for name, row in s.replica.ledger.placements.items():
+        vm = (situation_of(s, row.node), row.on, bool(row.to), bool(row.frozen))
+        yield vm, [StopOrder(name), ForgetOrder(name), PolicyOrder(name, Policy(priority=1))]
+        for node, there in nodes.items():
+            yield (vm, there), [StartOrder(name, node), MoveOrder(name, node), MoveOrder(name, node, live=False)]
+
+
+def copy_of(core: Core) -> Core:
+    made = Core(core.state.config)
+    made.state = snapshot(core.state)
+    return made
+
+
+class Operator:
+    """The world calls this after each event, as a condition that never becomes true."""
+
+    def __init__(self) -> None:
+        self.turns: dict[Core, int] = {}
+        self.tried: set[object] = set()
+
+    def __call__(self, world: World) -> None:
+        for core in (daemon.pump.core for daemon in world.daemons.values()):
+            s = core.state
+            if s.role.acting and self.turns.get(core) != core.turns:
+                self.turns[core] = core.turns
+                for situation, orders in requests(s):
+                    if (key := (situation, s.replica.reached >= 0, s.replica.proposing)) not in self.tried:
+                        self.tried.add(key)
+                        for order in orders:
+                            self.request(copy_of(core), order)
+                        self.ask(copy_of(core))
+
+    def request(self, core: Core, order: Order) -> None:
+        before, now = core.state.mode, core.state.pace.last_step
+        invariants.check(core, core.step(Delivered(core.state.me, Ordered(1, order, "test")), now), before, now)
+
+    def ask(self, core: Core) -> None:
+        s = core.state
+        core.status(s.pace.last_step)
+        vms_of(s, Selection())
+        carriers_of(s)
+        for entry in s.in_force.nodes:
+            what_if(s, {entry.id})
+        for name in s.replica.ledger.placements:
+            core.objection(name, s.pace.last_step)
+
+
+def test_every_request_in_every_situation() -> None:
+    operator = Operator()
+    for seed in range(SEEDS):
+        played = Played(draw(seed, (3, 5), FAULTS_MS, 4))
+        played.world.wait(operator, lambda node: None)
+        played.play()
+    assert len(operator.tried) > 200
