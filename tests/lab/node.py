@@ -45,6 +45,8 @@ class Node(Machine):
         self.hypervisor = Hypervisor(self)
         self.dog: Dog | None = None
         """Its watchdog. Set it before the node is started. It takes the node's power away if it is starved."""
+        self.release: Path | None = None
+        """Where another version of corolistener is installed. The next daemon is started from there."""
         self.harmed = False
         """The test took its corosync, link or power away, so `Cluster.unrest` ignores how the ring reacts to that."""
 
@@ -180,6 +182,9 @@ class Node(Machine):
         if self.dog is not None:
             argv = [sys.executable, str(WITH_DOG), *argv[1:]]
             env = {**(env or {}), "PYTHONPATH": f"{CHECKOUT}:{CHECKOUT / 'tests'}"}
+        elif self.release is not None:
+            argv = [sys.executable, "-P", "-m", "corolistener", *argv[1:]]
+            env = {**(env or {}), "PYTHONPATH": str(self.release)}
         self.start("daemon", argv, restart=restart, burst=1000, env=env)
 
     def stop_daemon(self) -> None:

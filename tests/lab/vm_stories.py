@@ -6,6 +6,7 @@ ran twice at once and that no image ever had two writers.
 
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from lab.agents import PASSWORD, Power, agent
@@ -58,11 +59,12 @@ class Vms:
         virtual: Iterable[int] = (),
         timers: dict[str, Any] | None = None,
         conf: Conf = plain_conf,
+        release: Path | None = None,
         **sections: Any,
     ) -> None:
         made = settings(range(1, nodes + 1), QUICK, **sections)
         self.cluster = Cluster(nodes, conf, hypervisor=True, settings=made, **(TIMERS if timers is None else timers))
-        self.dogs, self.virtual = dogs, frozenset(virtual)
+        self.dogs, self.virtual, self.release = dogs, frozenset(virtual), release
         self._stack = contextlib.ExitStack()
 
     def up(self) -> "Vms":
@@ -72,6 +74,7 @@ class Vms:
             self.cluster.up()
             for node in self.cluster.nodes:
                 node.dog = Dog(node) if self.dogs else None
+                node.release = self.release
                 if node.nodeid in self.virtual:
                     node.path(VIRTUAL).touch()
             self.power = self._stack.enter_context(Power(self.cluster))
