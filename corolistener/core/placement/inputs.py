@@ -27,7 +27,12 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
-        if able and peer.capacity is not None and (maintained or node not in s.replica.ledger.maintenance) and node not in without:
+        if (
+            able
+            and peer.capacity is not None
+            and (maintained or node not in s.replica.ledger.maintenance)
+            and node not in without
+        ):
             taken = _taken(s, peer.inventory)
             found.append(replace(peer.capacity, lacks=peer.capacity.lacks | taken) if taken else peer.capacity)
     return found

@@ -4,8 +4,7 @@ An instance keeps running while this node has a lease. It is started or resumed 
 Without a lease all instances are suspended until this node is admitted to a primary view whose ledger is committed. They are
 destroyed earlier if other nodes may start their VMs (`abandoned`). Rules: safety.md, "The argument", points 1 to 6."""
 
-from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from corolistener.core.fencing import evidence
 from corolistener.core.ledger import member_reports, replication
@@ -15,8 +14,6 @@ from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import NOBODY, Placed, Version, same_term
-from corolistener.core.placement import planner
-from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol.actions import (
     MarkVm,
     MigrateVm,
@@ -32,7 +29,7 @@ from corolistener.core.protocol.events import DefinitionSeen, HypervisorLost, In
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import image_locks, inventory, pauses, rogues, targets, troubles, unlisted
+from corolistener.core.vms import image_locks, inventory, pauses, rogues, start_order, targets, troubles, unlisted
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
@@ -126,53 +123,86 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     others = (s.group.news, upto, s.replica.version) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
     if changed or any(now >= at for at in _due(instances)):
-        _tend(s, may_run, upto, ready and not instances.held, now)
+        _reconcile_all(s, may_run, upto, ready and not instances.held, now)
 
 
-def _tend(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
+@dataclass(frozen=True, slots=True)
+class Conditions:
+    """What is the same for all instances in one pass.
+
+    `may_run`: this node has a lease. `upto`: the committed index. `ready`: this node is admitted. `mine`: the VMs that are
+    placed here. `ending`: see `stopping`. `worthless`: see `abandoned`."""
+
+    may_run: bool
+    upto: int
+    ready: bool
+    mine: set[VmName]
+    startable: frozenset[VmName]
+    ending: bool
+    worthless: bool
+
+
+def _reconcile_all(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
     instances, ledger = s.instances, s.replica.ledger
     rogues.judge(s, sure=may_run and s.replica.open)
-    rows, mine = ledger.placements, ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
+    mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
+    _track(s, mine)
+    startable = start_order.startable(s, mine, upto) if ready and ledger.panic is None else frozenset()
+    given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now))
+    free = instances.known and may_run and not instances.held and ledger.panic is None
+    for name, instance in sorted(instances.vms.items()):
+        if not instance.foreign:
+            _reconcile_one(s, name, instance, given, now)
+        elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
+            _carry_out(s, name, instance, operation, None, now)
+
+
+def _track(s: VmsScope, mine: set[VmName]) -> None:
+    """Add a record for each VM that is placed here, and remove the records that are no longer needed."""
+    instances, rows = s.instances, s.replica.ledger.placements
     for name in mine - set(instances.vms):
         instances.vms[name] = Instance(rows[name].vm, definition=rows[name].vm.definition)
     for name in [name for name, instance in instances.vms.items() if name not in mine and instance.idle]:
         del instances.vms[name]
-    ending, worthless = stopping(s, now), abandoned(s, now)
     instances.upto = max((s.replica.changed.get(name, 0) for name in instances.vms), default=0)
     instances.waiting.clear()
-    free = instances.known and may_run and not instances.held and ledger.panic is None
-    startable = _startable(s, mine, upto) if ready and ledger.panic is None else frozenset()
-    for name, instance in sorted(instances.vms.items()):
-        if instance.foreign:
-            if free and (operation := rogues.amends(s, instance, name in rows, now)) is not None:
-                _carry_out(s, name, instance, operation, None, now)
-            continue
-        troubles.noted(s, instance, now)
-        row = ledger.row_of(instance.vm)
-        row_name = row.vm.name if row is not None else name
-        sure = may_run and replication.firm(s, row_name, upto) and (ready or instances.held)
-        other = _other(s, row)
-        if sure and not instances.held and row is not None and rogues.by_hand(s, instance, row, other):
+
+
+def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
+    troubles.noted(s, instance, now)
+    row = s.replica.ledger.row_of(instance.vm)
+    target = _by_placement(s, name, instance, row, given)
+    in_panic = s.replica.ledger.panic is not None and target is not Target.SUSPEND and not given.worthless
+    if in_panic or unlisted.spared(s, name, now):
+        return
+    target = _by_departure(s, name, instance, row, given, target)
+    if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NOBODY):
+        s.instances.waiting.add(name)
+    operation = instance.next(target, row.generation if row is not None else 0, now)
+    # While the hypervisor does not answer, only the operations that safety needs are tried.
+    if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
+        _carry_out(s, name, instance, operation, row, now)
+
+
+def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions) -> Target:
+    """Return the target that follows from the placement. First record whether the instance is rogue or is given up."""
+    held, other = s.instances.held, _other(s, row)
+    sure = given.may_run and replication.firm(s, name if row is None else row.vm.name, given.upto) and (given.ready or held)
+    if sure and row is not None:
+        if not held and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
-        if sure and row is not None:
-            troubles.troubled(s, instance, row)
-        wish = targets.aim(instance, row, s.me, may_run, instances.held, sure, name in startable, other)
-        if unlisted.spared(s, name, now):
-            continue
-        if ledger.panic is not None and wish is not Target.SUSPEND and not worthless:
-            continue
-        kept = instance.quiet and rogues.unheard(s, instance, row)
-        if ending and wish not in (Target.SUSPEND, Target.DESTROY) and not kept:
-            wish = Target.END
-        if ((worthless and not kept) or image_locks.locks(s, name, instance)) and instance.quiet:
-            wish = Target.DESTROY
-        if name in mine and (instance.state is not VmState.RUNNING or row is None or row.to != NOBODY):
-            instances.waiting.add(name)
-        operation = instance.next(wish, row.generation if row is not None else 0, now)
-        if operation is not None and (
-            instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)
-        ):  # others would fail
-            _carry_out(s, name, instance, operation, row, now)
+        troubles.troubled(s, instance, row)
+    return targets.aim(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
+
+
+def _by_departure(
+    s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, target: Target
+) -> Target:
+    """Return another target if the instance must end, because this node leaves or counts as lost. Else return `target`."""
+    kept = instance.quiet and rogues.unheard(s, instance, row)
+    if instance.quiet and ((given.worthless and not kept) or image_locks.locks(s, name, instance)):
+        return Target.DESTROY
+    return Target.END if given.ending and not kept and target not in (Target.SUSPEND, Target.DESTROY) else target
 
 
 def abandoned(s: VmsScope, now: Instant) -> bool:
@@ -219,52 +249,6 @@ def _other(s: VmsScope, row: Placed | None) -> Report | None:
         if row is not None and row.to
         else None
     )
-
-
-def _startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
-    """Return the VMs that this node may start now. VMs of other nodes matter only if VMs have different start orders."""
-    rows, instances = s.replica.ledger.placements, s.instances.vms
-    wanted = [
-        name
-        for name in sorted(mine)
-        if _wanted(rows[name]) and replication.firm(s, name, upto) and not instances[name].ended and _defined(s, rows[name])
-    ]
-    if not any(instances[name].state is None and rows[name].node == s.me for name in wanted):
-        return frozenset()
-    inventories = {node: s.group.peers[node].inventory for node in s.group.present}
-    failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
-    among = rows if s.replica.ledger.ordered else mine
-    # A node that cannot report its VMs, or must not start any, does not delay the VMs of others.
-    able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
-    placed = [row for row in (rows[name] for name in among) if _wanted(row) and row.node in able]
-    idle, busy = list[Placement](), list[Placement]()
-    for row in placed:
-        instance = _there(row, inventories)
-        paused = instance is not None and instance.pause in (Pause.USER.value, Pause.BUSY.value)
-        if (
-            (instance is None or instance.state is not VmState.RUNNING)
-            and not paused
-            and (row.vm.name, row.node) not in failing
-        ):
-            (idle if instance is None else busy).append(Placement(row.vm, row.node))
-    again = {name for name in wanted if instances[name].failures or instances[name].crashes}
-    chosen = planner.due(idle, busy, s.config.care.parallel_starts)
-    return frozenset(each.vm.name for each in chosen if each.node == s.me and each.vm.name in wanted) | again
-
-
-def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
-    """Return a report of an instance of this VM, first from its own node. While any member has one, the VM is not started."""
-    instance = inventories[row.node].instance_of(row.vm)
-    return instance or next((found for said in inventories.values() if (found := said.instance_of(row.vm)) is not None), None)
-
-
-def _defined(s: VmsScope, row: Placed) -> bool:
-    """Return True if this node has the VM's definition, which the hypervisor needs to start the VM."""
-    return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.have
-
-
-def _wanted(row: Placed) -> bool:
-    return row.on and not row.frozen and row.to == 0
 
 
 def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:

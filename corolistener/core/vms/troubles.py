@@ -46,25 +46,38 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
         instance.ended = False  # the ledger shows it, so a later start is a new request; or it was shut down for a move
         s.instances.turn += 1
-    if row.node != s.me:
-        return
+    if row.node == s.me:
+        _notice_save(s, instance, row)
+        _follow_move(s, instance, row)
+        _give_up(s, instance, row)
+
+
+def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
     if row.on and not row.to and lies and not instance.ended and inventory.saved(s.instances, row, s.me):
         # The event of this end was lost. A new start would lose the memory.
         instance.ended, instance.ended_at = True, None
         s.instances.turn += 1
+
+
+def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.tried is not None and instance.tried != (row.generation, row.to):
         instance.tried, instance.stuck, instance.unmoved = None, "", instance.stuck
         s.instances.turn += 1
     if row.to and row.live and not instance.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
         instance.tried, instance.stuck = (row.generation, row.to), why
         s.instances.turn += 1
-    if not instance.exhausted and not row.to and _helpless(s, instance, row):
+
+
+def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
+    if instance.exhausted or row.to:
+        return
+    if _helpless(s, instance, row):
         instance.elsewhere = row.generation
         s.instances.turn += 1
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)
     starts = instance.failures if instance.failing and instance.state is None else 0
-    if not instance.exhausted and not row.to and (instance.crashes >= CRASHES_MOST or starts >= STARTS_MOST):
+    if instance.crashes >= CRASHES_MOST or starts >= STARTS_MOST:
         instance.exhausted = row.generation
         s.instances.turn += 1
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)

@@ -1,0 +1,64 @@
+"""Which of the VMs that are placed on this node may start now: by start order, and within `parallel_starts`."""
+
+from collections.abc import Iterable, Mapping
+
+from corolistener.core.ledger import replication
+from corolistener.core.model.reports import Inventory, Pause, Report, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import planner
+from corolistener.core.placement.planner import Placement
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import NodeId, VmName
+
+
+def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
+    """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
+    rows, instances = s.replica.ledger.placements, s.instances.vms
+    ready = {name for name in mine if _is_ready(s, rows[name], upto)}
+    if not any(instances[name].state is None and rows[name].node == s.me for name in ready):
+        return frozenset()
+    retried = {name for name in ready if instances[name].failures or instances[name].crashes}
+    # VMs of other nodes matter only if VMs have different start orders.
+    idle, busy = _not_running(s, rows if s.replica.ledger.ordered else mine)
+    chosen = planner.due(idle, busy, s.config.care.parallel_starts)
+    return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
+
+
+def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
+    """Return whether only other VMs can delay the start of this VM."""
+    name = row.vm.name
+    return _wanted(row) and replication.firm(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
+
+
+def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
+    """Return those VMs that wait for their start, and those that are starting. A VM that fails or is paused delays no other."""
+    inventories = {node: s.group.peers[node].inventory for node in s.group.present}
+    failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
+    # A node that cannot report its VMs, or must not start any, does not delay the VMs of others.
+    able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
+    idle, busy = list[Placement](), list[Placement]()
+    for name in names:
+        row = s.replica.ledger.placements[name]
+        if not _wanted(row) or row.node not in able or (name, row.node) in failing:
+            continue
+        instance = _there(row, inventories)
+        if instance is None:
+            idle.append(Placement(row.vm, row.node))
+        elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
+            busy.append(Placement(row.vm, row.node))
+    return idle, busy
+
+
+def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
+    """Return a report of an instance of this VM, first from its own node. While any member has one, the VM is not started."""
+    instance = inventories[row.node].instance_of(row.vm)
+    return instance or next((found for said in inventories.values() if (found := said.instance_of(row.vm)) is not None), None)
+
+
+def _defined(s: VmsScope, row: Placed) -> bool:
+    """Return True if this node has the VM's definition, which the hypervisor needs to start the VM."""
+    return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.have
+
+
+def _wanted(row: Placed) -> bool:
+    return row.on and not row.frozen and row.to == 0
