@@ -21,6 +21,7 @@ from corolistener.cli import check_host, check_ring, check_safety, check_vms, po
 from corolistener.cli.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.verbs import Parser
 from corolistener.client import ClientError, connect_to_read
+from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, parse
@@ -362,7 +363,7 @@ def _edited(found: Found, status: dict[str, Any]) -> Iterator[Finding]:
     path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
     if hashlib.sha256(Versions(path).read()).hexdigest() != known:
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
-        mend = f"`corolistener config push {path}` puts it into force on all nodes"
+        mend = f"`{commands.push(path)}` puts it into force on all nodes"
         yield Finding(WARNING, "corosync.conf", f"{text}, {mend}", path)
 
 

@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from shlex import quote
 
 import corolistener
 from corolistener.cli.findings import ERROR, NOTE, OK, WARNING, Finding, Found
@@ -74,7 +75,7 @@ def replaceable(found: Found) -> Iterator[Finding]:
     with contextlib.suppress(OSError), open(path, "rb") as file:  # not every file system has these flags
         fcntl.ioctl(file, GET_FLAGS, flags)
     if flags[0] & (IMMUTABLE | APPEND):
-        yield Finding(ERROR, "room", f"this file is protected against changes: chattr -ia {path}", path)
+        yield Finding(ERROR, "room", f"this file is protected against changes: chattr -ia {quote(path)}", path)
 
 
 def machine(found: Found) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from pathlib import Path
 from corolistener.cli import render
 from corolistener.cli.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
 from corolistener.core.model.config import ProofKind
+from corolistener.core.protocol import commands
 from corolistener.coroconf import restart
 from corolistener.coroconf.validate_totem import crypto
 from corolistener.corosync.cmap import Cmap
@@ -74,7 +75,7 @@ def versions(found: Found) -> Iterator[Finding]:
     version, path = next(iter(running.values()), None), found.settings.cluster.corosync_conf
     if found.facts is not None and version not in (None, found.facts.config_version):
         text = f"corosync runs with version {version}, the file is version {found.facts.config_version}"
-        yield Finding(WARNING, "versions", f"{text}: `corolistener config push {path}` puts it into force", path)
+        yield Finding(WARNING, "versions", f"{text}: `{commands.push(path)}` puts it into force", path)
         return
     if found.document is not None and (waiting := restart.outdated(found.document, found.ring.values)):
         yield Finding(WARNING, "versions", restart.advice(waiting), path)

@@ -6,6 +6,7 @@ import re
 import stat
 from collections.abc import Iterator
 from pathlib import Path
+from shlex import quote
 
 import corolistener
 from corolistener.cli.check_vms import HOOK
@@ -51,12 +52,13 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
         yield ERROR, state, why
     elif Path(state).exists():
         mode = stat.S_IMODE(os.stat(state).st_mode)
+        mend = f"chmod 0700 {quote(state)}"
         if not Path(state).is_dir():
             yield ERROR, state, "this is not a directory: remove it, or name another in [paths] state"
         elif mode & trust.OTHERS_WRITE:
-            yield ERROR, state, f"others can write here (mode {mode:04o}): look at what is in it, then chmod 0700 {state}"
+            yield ERROR, state, f"others can write here (mode {mode:04o}): look at what is in it, then {mend}"
         elif mode & 0o077:
-            yield WARNING, state, f"others can look in (mode {mode:04o}), until the daemon starts again: chmod 0700 {state}"
+            yield WARNING, state, f"others can look in (mode {mode:04o}), until the daemon starts again: {mend}"
     try:
         places.require_run(run)
     except ConfigError as error:

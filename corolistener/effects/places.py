@@ -8,6 +8,7 @@ import os
 import stat
 from collections.abc import Iterator
 from pathlib import Path
+from shlex import quote
 
 from corolistener.core.protocol.actions import Lock
 from corolistener.effects import trust
@@ -42,7 +43,9 @@ def prepare_state(directory: str) -> str | None:
         mode = stat.S_IMODE(os.stat(path).st_mode)
         if mode & trust.OTHERS_WRITE:  # `trust` accepts a sticky directory, but the state needs a private one
             raise ConfigError(
-                directory, 0, f"others can write here (mode {mode:04o}): look at what is in it, then chmod 0700 {path}"
+                directory,
+                0,
+                f"others can write here (mode {mode:04o}): look at what is in it, then chmod 0700 {quote(str(path))}",
             )
         if mode & 0o077:
             path.chmod(PRIVATE)
@@ -64,7 +67,7 @@ def require_run(directory: str) -> None:
         return  # the process that listens there creates it
     if look.st_mode & trust.OTHERS_WRITE:
         mode = stat.S_IMODE(look.st_mode)
-        raise ConfigError(directory, 0, f"others can put sockets here (mode {mode:04o}): chmod 0755 {directory}")
+        raise ConfigError(directory, 0, f"others can put sockets here (mode {mode:04o}): chmod 0755 {quote(directory)}")
 
 
 def planted(state: str, locks: str) -> Iterator[tuple[str, str]]:
@@ -112,5 +115,5 @@ def judged(look: os.stat_result, path: Path) -> str | None:
     if look.st_nlink > 1:
         return f"it has {look.st_nlink} names (hard links): remove {path}"
     if look.st_mode & trust.OTHERS_WRITE:
-        return f"others can write it (mode {stat.S_IMODE(look.st_mode):04o}): chmod go-w {path}"
+        return f"others can write it (mode {stat.S_IMODE(look.st_mode):04o}): chmod go-w {quote(str(path))}"
     return None

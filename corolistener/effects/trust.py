@@ -15,6 +15,7 @@ import stat
 from collections import deque
 from collections.abc import Iterable
 from pathlib import Path
+from shlex import quote
 
 from corolistener.effects import files
 from corolistener.errors import ConfigError
@@ -106,9 +107,9 @@ def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | No
     """
     if look.st_uid not in (0, os.geteuid()):
         if stat.S_ISLNK(look.st_mode):
-            return f"the symbolic link {path} belongs to {user(look.st_uid)}: remove it, or chown -h root {path}"
+            return f"the symbolic link {path} belongs to {user(look.st_uid)}: remove it, or chown -h root {quote(path)}"
         what = "the directory " if stat.S_ISDIR(look.st_mode) else ""
-        return f"{what}{path} belongs to {user(look.st_uid)}, who can change it: chown root {path}"
+        return f"{what}{path} belongs to {user(look.st_uid)}, who can change it: chown root {quote(path)}"
     mode = stat.S_IMODE(look.st_mode)
     if is_null(look):
         return None
@@ -117,8 +118,8 @@ def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | No
     if stat.S_ISDIR(look.st_mode):
         if mode & stat.S_ISVTX:
             return None
-        return f"{_writers(look)} can replace what is in the directory {path} (mode {mode:04o}): chmod go-w {path}"
-    return f"{_writers(look)} can write {path} (mode {mode:04o}): chmod go-w {path}"
+        return f"{_writers(look)} can replace what is in the directory {path} (mode {mode:04o}): chmod go-w {quote(path)}"
+    return f"{_writers(look)} can write {path} (mode {mode:04o}): chmod go-w {quote(path)}"
 
 
 def is_null(look: os.stat_result) -> bool:

@@ -17,3 +17,8 @@ def history_of_vm(name: str) -> str:
 def virsh(words: str, name: str, more: str = "") -> str:
     """Return `virsh WORDS NAME MORE`, quoted for a shell, with the options before the name."""
     return f"virsh {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}{' ' if more else ''}{more}"
+
+
+def push(path: str) -> str:
+    """Return the command that puts a corosync.conf into force, quoted for a shell."""
+    return f"corolistener config push {shlex.quote(path)}"
