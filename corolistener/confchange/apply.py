@@ -15,6 +15,7 @@ from typing import Protocol, assert_never
 
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText, RemoveNode, Restamp, RevertTo, SetPriorities
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
@@ -26,7 +27,7 @@ from corolistener.coroconf.rewrite import (
     with_priorities,
     with_version,
 )
-from corolistener.coroconf.successor import validate_successor
+from corolistener.coroconf.successor import same_for_ring, validate_successor
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
@@ -108,11 +109,23 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     draft = _drafted(store, action, base, text)
     changed = with_version(draft.text, draft.version, draft.label)
     _check(text, changed, draft.label, {*action.members, me}, me)
-    return Outcome(Result.DONE, cluster=cluster_of(changed, draft.label), text=changed)
+    facts = (("ring", "same"),) if _is_harmless(store, action, text, changed) else ()
+    return Outcome(Result.DONE, facts=facts, cluster=cluster_of(changed, draft.label), text=changed)
+
+
+def _is_harmless(store: Store, action: PrepareConfig, text: bytes, changed: bytes) -> bool:
+    """Whether a pushed or restored file cannot break the ring. `text`: the file on the disk, which may be edited."""
+    if not isinstance(action.change, PushText | RevertTo):
+        return False
+    try:
+        in_force = text if config_id(text) == action.base else store.kept(action.base.version)
+        return config_id(in_force) == action.base and same_for_ring(in_force, changed)
+    except ConfigError:
+        return False
 
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
-    mend = f"`corolistener config push {store.path}` there puts it into force, `config pull --from NODE --force` replaces it"
+    mend = f"`{commands.push(str(store.path))}` there puts it into force, `config pull --from NODE --force` replaces it"
     return f"{store.path} of node {me} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 

@@ -10,6 +10,7 @@ from corolistener.errors import ConfigError
 
 UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node.replication", "ihttpd"))
 """Keys and sections that change nothing in corosync. The version is only a number that it compares."""
+HARMLESS = UNREAD | {"logging"}
 
 
 def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str = "corosync.conf") -> Facts:
@@ -49,12 +50,17 @@ def same_for_corosync(old: bytes, new: bytes) -> bool:
     return _read(parse(old).root) == _read(parse(new).root)
 
 
-def _read(section: Section) -> list[object]:
+def same_for_ring(old: bytes, new: bytes) -> bool:
+    """Whether the files differ only in what cannot break the ring. Raises ConfigError if one cannot be parsed."""
+    return _read(parse(old).root, HARMLESS) == _read(parse(new).root, HARMLESS)
+
+
+def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
     """What corosync reads in a section: the names with their values or contents, in the order of the file."""
     return [
-        (item.name, _read(item)) if isinstance(item, Section) else (item.key, item.value)
+        (item.name, _read(item, ignored)) if isinstance(item, Section) else (item.key, item.value)
         for item in section.items
-        if item.path not in UNREAD
+        if item.path not in ignored
     ]
 
 

@@ -46,6 +46,7 @@ CATALOGUE: dict[str, Entry] = {
         "The corosync.conf of this node is not the one in force.",
         "`corolistener config diff` shows how. If somebody has edited it: `corolistener config push` puts it into force.",
     ),
+    "config-edit-replaced": Entry(WARNING, "A change has replaced an edit of corosync.conf.", "The file `kept` has the edit."),
     "config-not-stored": Entry(
         WARNING,
         "A version of corosync.conf cannot be stored on this node.",
@@ -59,7 +60,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "config-rollback": Entry(
         WARNING,
-        "The last change of corosync.conf has cost quorum: this node goes back to the version before.",
+        "The last change of corosync.conf may have cost a node or the quorum, so it is undone.",
         "`corolistener config log` shows the change that was taken back.",
     ),
     "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node."),

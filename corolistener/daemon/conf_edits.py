@@ -1,21 +1,25 @@
 """Reports edits of corosync.conf that were made by hand: they are on this node only, and are not in force.
 
 `config push` is the way to change all nodes. Nothing here spreads an edit. When another node changes corosync.conf, the
-edited file is replaced and kept as an earlier version.
+edited file is replaced and kept beside it.
 """
 
 import asyncio
+import contextlib
 import os
+import time
+from functools import partial
 
-from corolistener.core.model.config import Cluster, ConfigId
+from corolistener.core.model.config import Cluster
+from corolistener.core.protocol import commands
 from corolistener.daemon.node import Node
-from corolistener.effects.confstore import Versions
+from corolistener.effects.confstore import Undone, Versions
 from corolistener.effects.detached import detached
-from corolistener.errors import ConfigError
+from corolistener.errors import ConfigError, EffectError
 
-LOOK_S = 2.0
-EDITED = "somebody has edited {0}: `corolistener config push {0}` puts it into force on all nodes"
-REPLACED = "another node has changed corosync.conf: the edited file is kept as {0}.{1}"
+LOOK_S = 0.5
+SETTLE_S = 0.1
+"""How long the file must be unchanged before it is read: an editor may write it in several steps."""
 
 
 async def read(node: Node, path: str) -> Cluster:
@@ -37,38 +41,57 @@ async def read(node: Node, path: str) -> Cluster:
     runs = state.local_file.running == found.id.version != before.version
     if found.id == before or runs or not state.group.formed_once:
         return found
-    node.log.say("config-differs", version=found.id.version, agreed=before.version, why=EDITED.format(path))
+    why = f"{path} was edited by hand: `{commands.push(path)}` puts it into force on all nodes"
+    node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)
     return state.local_file.cluster
 
 
 async def watch(node: Node) -> None:
-    """Report an edit a few seconds after it was made, and its replacement. Runs until cancelled."""
-    seen = told = None
-    edit: ConfigId | None = None
+    """Report an edit within a second, and its replacement. Record rollbacks. Runs until cancelled."""
+    file = node.config_file
+    file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
+    with contextlib.suppress(ConfigError):
+        file.undone = next(reversed(await detached(file.versions.undone)), None)
+    told = None
     while True:
-        path = node.settings.cluster.corosync_conf
-        now = await detached(lambda path=path: _stamp(path))  # type: ignore[misc]
-        state = node.pump.core.state
-        # An editor may write the file in several steps.
-        if now == seen != told and state.group.formed_once and not state.local_file.busy:
-            edit, told = await _look(node, path, edit), now
-        seen = now
+        state, stamp = node.pump.core.state, partial(_stamp, str(file.versions.path))
+        seen = (await detached(stamp), state.local_file.file, state.in_force.file, state.group.formed_once)
+        if seen != told:
+            await asyncio.sleep(SETTLE_S)
+            if await detached(stamp) == seen[0] and not state.local_file.busy:
+                await _look(node)
+                await _record_rollback(node)
+                told = seen
         await asyncio.sleep(LOOK_S)
 
 
-async def _look(node: Node, path: str, edit: ConfigId | None) -> ConfigId | None:
-    """Report what has changed. Returns the id of the edited file, or None if the file is the one in force or has errors."""
-    try:
-        found = (await detached(Versions(path).present)).id
-    except ConfigError:
-        await read(node, path)
-        return None
-    if found != node.pump.core.state.local_file.file:
-        await read(node, path)
-        return found
-    if edit is not None and edit in [each.id for each in await detached(Versions(path).earlier)]:
-        node.log.say("config-differs", version=edit.version, agreed=found.version, why=REPLACED.format(path, edit.version))
-    return None
+async def _look(node: Node) -> None:
+    """Remember the file if the core knows it. Otherwise keep the remembered text beside it, and report the edit."""
+    versions, state = node.config_file.versions, node.pump.core.state
+    with contextlib.suppress(ConfigError):
+        found, text = await detached(versions.load)
+        if state.local_file.busy:
+            return
+        if found.id == state.local_file.file:
+            versions.in_force = text
+            return
+    with contextlib.suppress(EffectError):  # the next change tries again, and reports the error
+        await detached(versions.keep_in_force)
+    if state.group.formed_once:
+        await read(node, str(versions.path))
+
+
+async def _record_rollback(node: Node) -> None:
+    """Write the core's last rollback to the disk, because the core forgets it with the next one and when the daemon ends."""
+    file, last = node.config_file, node.status().rolled_back
+    if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
+        return
+    if last.lost and node.pump.core.state.in_force.file.version <= last.version:
+        return  # the master's change is not committed yet
+    undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
+    with contextlib.suppress(EffectError):  # the log has it too
+        await detached(partial(file.versions.record, undone))
+        file.undone = undone
 
 
 def _stamp(path: str) -> tuple[int, ...]:

@@ -7,14 +7,16 @@ import secrets
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Serving, Timing
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.lanes import Family
 from corolistener.core.protocol.log_codes import Note
-from corolistener.core.status.node import Status
+from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.clock import boot_id, now
 from corolistener.daemon.effects import AsyncEffect, Perform
 from corolistener.daemon.estate import Estate
@@ -353,7 +355,11 @@ class Node:
     # What operators see
 
     def status(self) -> Status:
-        return self.pump.core.status(now())
+        """Return the core's status, with a recent rollback that an earlier process has recorded."""
+        status, last = self.pump.core.status(now()), self.config_file.undone
+        if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
+            return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
+        return status
 
     def objection(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
         return self.pump.core.objection(name, now(), uuid, sharing)

@@ -172,7 +172,7 @@ class Operators:
     async def _change(self, change: Change, progress: Progress) -> Frame:
         fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
         done: Frame = {name: int(text) for name, text in fields.items()}
-        if not isinstance(change, EditNode):  # that cannot break the ring
+        if self.node.pump.core.state.changes.probation is not None:
             done["probation_ms"] = self.node.config.timing.rollback_ms
         status = self.node.status()
         members = [node for node in status.nodes if node.member]

@@ -17,11 +17,12 @@ from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.rewrite import with_version
 from corolistener.coroconf.successor import same_for_corosync
 from corolistener.coroconf.tree import parse
 from corolistener.corosync.errors import CsError
 from corolistener.effects import corosync_check
-from corolistener.effects.confstore import Versions
+from corolistener.effects.confstore import EDITED, Undone, Versions
 from corolistener.effects.detached import detached
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
 from corolistener.ids import NodeId
@@ -54,6 +55,10 @@ class ConfigFile:
     ) -> None:
         self.versions = Versions(path)
         self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
+        self.on_replaced: Callable[[str], None] = lambda path: None
+        """Is called when an edit by hand was replaced by another text, with the path under which the edit is kept."""
+        self.undone: Undone | None = None
+        """The last rollback that is recorded on the disk."""
 
     def load(self) -> tuple[Cluster, bytes]:
         """The file's facts and bytes. Raises ConfigError."""
@@ -78,6 +83,9 @@ class ConfigFile:
             return Outcome(Result.FAILED, why=str(error))
         if isinstance(action, ReloadConfig) and outcome.result is Result.DONE:
             return await self._reloaded(action, outcome.text)
+        kept = dict(outcome.facts).get(EDITED)
+        if kept and isinstance(action, InstallConfig) and not _is_pushed(before, action):
+            self.on_replaced(kept)
         if before:
             await self._renumber(before)
         return outcome
@@ -107,3 +115,11 @@ class ConfigFile:
         except (CorolistenerError, OSError) as error:
             raise EffectError("reload", str(error)) from error
         return Outcome(Result.DONE)
+
+
+def _is_pushed(edit: bytes, action: InstallConfig) -> bool:
+    """Whether the action puts this very edit into force."""
+    try:
+        return with_version(edit, action.config.version) == action.text
+    except ConfigError:
+        return False

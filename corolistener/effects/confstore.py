@@ -4,6 +4,9 @@ Whenever the machine stops, the file is complete: it is the old one or the new o
 the same directory, synced and renamed, and then the directory is synced. The old file is first copied to
 `corosync.conf.VERSION`, so the file is never absent. The last ten copies stay. A writer locks the directory, so the daemon and
 `config pull` never write at the same time. A temporary file found under the lock is left over from a crash and may be removed.
+
+Two more files may belong to a version: `.VERSION.edited` is an edit by hand that was replaced, and `.VERSION.undone` records
+why the version was rolled back.
 """
 
 import contextlib
@@ -16,6 +19,8 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+
+import msgspec
 
 from corolistener.confchange.apply import cluster_of, config_id
 from corolistener.core.model.config import Cluster, ConfigId
@@ -33,6 +38,22 @@ LOCK_RETRY_S = 0.02
 VERSION = re.compile("0|[1-9][0-9]{0,19}", re.ASCII)
 UNREADABLE = "unreadable"
 """Replaces the version in the name of a kept file that could not be parsed."""
+EDITED, UNDONE = "edited", "undone"
+
+
+@dataclass(frozen=True, slots=True)
+class Undone:
+    """A rollback of `version` to the content of version `to`. `lost`: the nodes whose loss was the reason; empty if it was the
+    quorum. `at`: wall-clock seconds."""
+
+    version: int
+    to: int
+    lost: tuple[NodeId, ...]
+    at: float
+
+    @property
+    def ms_ago(self) -> int:
+        return max(0, int((time.time() - self.at) * 1000))
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +74,8 @@ class Versions:
 
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
+        self.in_force = b""
+        """The file without edits by hand, if the caller knows it. `install` and `withdraw` update it."""
 
     def load(self) -> tuple[Cluster, bytes]:
         """The file's facts and bytes. Raises ConfigError if the file is missing or cannot be read."""
@@ -84,26 +107,70 @@ class Versions:
         target = self._target()
         return [_version(target, version) for version in _kept_versions(target)]
 
+    def undone(self) -> list[Undone]:
+        """The rollbacks of kept versions, oldest first. Damaged records are left out. Raises ConfigError."""
+        target, found = self._target(), []
+        for version in _kept_versions(target):
+            with contextlib.suppress(ConfigError, msgspec.DecodeError):
+                found.append(msgspec.json.decode(_readable(_kept_path(target, f"{version}.{UNDONE}"))[0], type=Undone))
+        return found
+
+    def record(self, undone: Undone) -> None:
+        """Record a rollback for as long as its version is kept here. Raises EffectError if it cannot be written."""
+        with self._writing("record") as target:
+            if _kept_path(target, undone.version).exists():
+                path = _kept_path(target, f"{undone.version}.{UNDONE}")
+                _put(target, path, msgspec.json.encode(undone) + b"\n", files.Owner(FILE_MODE))
+
+    def keep_in_force(self) -> None:
+        """If the file was edited, keep `in_force` under its version: `config diff` compares with it, and a rollback returns to
+        it. Raises EffectError if it cannot be written."""
+        with self._writing("keep") as target:
+            self._keep_in_force(target, _present(target))
+
+    def _keep_in_force(self, target: Path, current: bytes | None) -> int | None:
+        """Returns the version of `in_force` if `current` is another text, else None."""
+        if not self.in_force or current == self.in_force:
+            return None
+        version = config_id(self.in_force).version
+        if _present(path := _kept_path(target, version)) != self.in_force:
+            # Without a file its mode is unknown, and the text may contain the ring's key.
+            _put(target, path, self.in_force, files.Owner(0o600) if current is None else files.owner_of(target.stat()))
+        return version
+
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
         """Install `text`, which `config` names, in place of the file, if it is a valid successor on node `me`.
 
         If the file already has this text, it is only synced. `force` accepts a lower version and another cluster's file. A
         present file that cannot be parsed does not prevent the installation: it is kept as `.unreadable`. Returns facts for the
-        log entry. Raises ConfigError if the text must not be installed, EffectError if it cannot be written.
+        log entry; EDITED is the path under which an edit by hand was kept. Raises ConfigError if the text must not be
+        installed, EffectError if it cannot be written.
         """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(self.path), 0, f"the text received is not that of version {config}")
         with self._writing("install") as target:
             current = _present(target)
+            edited = self._keep_in_force(target, current)
             if current == text:
+                if edited is not None:  # a withdrawal would overwrite the edit
+                    _put(target, _kept_path(target, f"{edited}.{EDITED}"), text, files.owner_of(target.stat()))
+                self.in_force = text
                 files.sync(target)  # the file may be from a run that ended between rename and sync
                 return (("version", str(config.version)), ("present", "already"))
             parsed = _parsed(current)
             facts = validate_successor(None if force or parsed is None else current, text, me, str(self.path))
             if facts.config_version != config.version:
                 raise ConfigError(str(self.path), 0, f"the text received has version {facts.config_version}")
-            kept = _replace(target, current, UNREADABLE if parsed is None else str(parsed.version), text)
-        return (("version", str(config.version)), *((("kept", kept),) if kept else ()))
+            name = UNREADABLE if parsed is None else str(parsed.version)
+            if parsed is not None and edited is not None and parsed.version <= edited:
+                name = f"{edited}.{EDITED}"  # its version belongs to another text
+            kept, self.in_force = _replace(target, current, name, text), text
+        told = {
+            "version": str(config.version),
+            "kept": kept,
+            EDITED: "" if edited is None else kept and str(target.parent / kept),
+        }
+        return tuple((key, value) for key, value in told.items() if value)
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
         """Restore the kept file `previous` if the present file is still `config`; otherwise change nothing.
@@ -119,6 +186,7 @@ class Versions:
                 path = str(_kept_path(target, previous.version))
                 raise ConfigError(path, 0, f"the kept file is not the one that was in force, {previous}")
             _put(target, target, text, files.owner_of(target.stat()))
+            self.in_force = text
         return (("restored", str(previous)),)
 
     def _target(self) -> Path:
@@ -180,6 +248,7 @@ def _replace(target: Path, current: bytes | None, version: str, text: bytes) -> 
         _put(target, target, text, files.Owner(FILE_MODE))
         return ""
     look, kept = target.stat(), _kept_path(target, version)
+    _kept_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # of an earlier cluster
     _put(target, kept, current, files.owner_of(look, keep_time=True))
     _put(target, target, text, files.owner_of(look))
     _prune(target, kept)
@@ -195,7 +264,8 @@ def _prune(target: Path, newest: Path) -> None:
     with contextlib.suppress(OSError, ConfigError):
         others = [path for version in _kept_versions(target) if (path := _kept_path(target, version)) != newest]
         for path in others[: max(0, len(others) + 1 - KEPT_MOST)]:
-            path.unlink()
+            for suffix in (f".{EDITED}", f".{UNDONE}", ""):
+                path.with_name(path.name + suffix).unlink(missing_ok=True)
 
 
 def _parsed(text: bytes | None) -> ConfigId | None:

@@ -37,9 +37,9 @@ def test_a_change_that_leaves_votes_to_spare_is_no_reason_for_a_warning(typed: T
     assert "3 votes are present and quorum needs 3" in typed("node", "edit", "n2", "--priority", "8").err
 
 
-def _pushed(typed: Type, scene: Scene, root: Path) -> Typed:
-    """Push the present file with a comment."""
-    (root / "new.conf").write_bytes(b"# new\n" + scene.teller.w.machines[scene.node.me].disk.text)
+def _pushed(typed: Type, scene: Scene, root: Path, old: bytes = b"totem {", new: bytes = b"totem {\ntoken: 3000") -> Typed:
+    """Push the present file with `new` in place of `old`."""
+    (root / "new.conf").write_bytes(scene.teller.w.machines[scene.node.me].disk.text.replace(old, new, 1))
     return typed("config", "push", str(root / "new.conf"))
 
 
@@ -47,6 +47,15 @@ def test_a_priority_cannot_break_the_ring_and_is_not_undone(typed: Type, scene: 
     assert "undone" not in typed("node", "edit", "n2", "--priority", "7").out
     scene.play("kill n4", "advance 5s")
     assert "rollback:" not in typed("status").out
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [(b"prio: 30", b"prio: 31"), (b"", b"# new\n"), (b"totem {", b"logging {\ndebug: on\n}\ntotem {")]
+)
+def test_a_pushed_file_that_cannot_break_the_ring_stays(typed: Type, scene: Scene, root: Path, old: bytes, new: bytes) -> None:
+    assert "undone" not in _pushed(typed, scene, root, old, new).out
+    scene.play("kill n4", "advance 5s", "cut n1", "advance 5s")
+    assert new in scene.teller.w.machines[scene.node.me].disk.text
 
 
 def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Path) -> None:

@@ -53,6 +53,11 @@ def commented(node: Node, comment: str) -> str:
     return f"# {comment}\n{node.corosync_conf}"
 
 
+def risky(node: Node, comment: str) -> str:
+    """Return the node's file with a comment and another setting of the ring, so that the change is on trial."""
+    return commented(node, comment).replace("totem {", "totem {\n\tmax_messages: 16", 1)
+
+
 def stamped(text: bytes, version: int) -> bytes:
     """Return the same file with another config_version and no other change."""
     return re.sub(rb"(config_version: )\d+", rb"\g<1>%d" % version, text)
@@ -80,9 +85,9 @@ def test_push(make_cluster: MakeCluster, sender: int) -> None:
     )
     done = node.cli("config", "push", put(node, odd))
     told = done.stdout.splitlines()
-    assert (told[0], told[-2]) == ("version 2 is offered to the members", "version 2 is in force, stored by 3 of 3 members")
-    assert sorted(line.split()[3] for line in told[1:-2]) == ["2", "4", "8"]
-    assert [line.partition("(")[2] for line in told[1:-2]] == ["1 of 3)", "2 of 3)", "3 of 3)"]
+    assert (told[0], told[-1]) == ("version 2 is offered to the members", "version 2 is in force, stored by 3 of 3 members")
+    assert sorted(line.split()[3] for line in told[1:-1]) == ["2", "4", "8"]
+    assert [line.partition("(")[2] for line in told[1:-1]] == ["1 of 3)", "2 of 3)", "3 of 3)"]
     assert in_force(cluster, 2) == stamped(odd, 2)
     for each in cluster.nodes:
         assert each.path(KEPT.format(1)).read_bytes() == before
@@ -208,7 +213,7 @@ def test_a_member_that_cannot_store(make_cluster: MakeCluster, harm: str, heal: 
     pushed = commented(n8, "not for everybody at once")
     done = n8.cli("config", "push", put(n8, pushed))
     assert re.search(rf"^node 8 cannot store it: .*{why}$", done.stdout, re.MULTILINE)
-    assert done.stdout.splitlines()[-2] == "version 2 is in force, stored by 2 of 3 members"
+    assert done.stdout.splitlines()[-1] == "version 2 is in force, stored by 2 of 3 members"
     for each in (n2, n4):
         assert conf_bytes(each) == stamped(pushed.encode(), 2)
         wait_for(lambda each=each: has(each, node=8), f"{each.name} is told why")  # type: ignore[misc]
@@ -301,7 +306,7 @@ def test_show_diff_log_revert(make_cluster: MakeCluster) -> None:
     assert log[-1][-2:] == ["in", "use"]
 
     done = n2.cli("config", "revert", "1")
-    assert done.stdout.splitlines()[-2] == "version 3 is in force, stored by 3 of 3 members"
+    assert done.stdout.splitlines()[-1] == "version 3 is in force, stored by 3 of 3 members"
     assert in_force(cluster, 3).decode() == first.replace("config_version: 1", "config_version: 3")
     assert "no such version is kept here; there are: 1, 2" in refused(n2, "config", "revert", "77")
     assert "no such version is kept here; there are: 1, 2" in refused(n2, "config", "show", "77", status=78)
@@ -327,7 +332,7 @@ def test_a_node_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, **QUICK)
     n2, n4, n8 = cluster.nodes
     before = conf_bytes(n4)
-    n8.cli("config", "push", put(n8, commented(n8, "and then n8 dies")))
+    n8.cli("config", "push", put(n8, risky(n8, "and then n8 dies")))
     in_force(cluster, 2)
     n8.power_off()
     assert in_force(cluster, 3, [n2, n4]) == stamped(before, 3)
@@ -339,11 +344,30 @@ def test_a_node_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     assert service_changes(cluster) == [("start", 4)]
 
 
+def test_an_edit_in_place_is_rolled_back_and_the_next_daemon_knows_it(make_cluster: MakeCluster) -> None:
+    """The master's own file is edited and pushed. The rollback must return to the file before the edit."""
+    cluster = up(make_cluster, **QUICK)
+    n2, n4, n8 = cluster.nodes
+    before = conf_bytes(n4)
+    n4.corosync_conf = risky(n4, "in place")
+    assert "it is undone" in n4.cli("config", "push", CONF).stdout
+    in_force(cluster, 2)
+    n8.power_off()
+    assert in_force(cluster, 3, [n2, n4]) == stamped(before, 3)
+    assert not noted(n4, "config-edit-replaced")
+    wait_for(n2.path(KEPT.format("2.undone")).exists, "the rollback is on the disk")
+    why = "undone, back to version 1: node 8 was lost"
+    n2.stop_daemon()
+    n2.start_daemon()
+    wait_for(lambda: why in n2.cli("status", check=False).stdout, "the next process reports it")
+    assert why in n2.cli("config", "log").stdout
+
+
 def test_a_node_leaves_cleanly_after_a_push(make_cluster: MakeCluster) -> None:
     """A node that leaves gracefully is not lost, so the change stays."""
     cluster = up(make_cluster)
     n2, n4, n8 = cluster.nodes
-    n8.cli("config", "push", put(n8, commented(n8, "and then n8 goes")))
+    n8.cli("config", "push", put(n8, risky(n8, "and then n8 goes")))
     after = in_force(cluster, 2)
     n8.stop_daemon()
     n8.stop_corosync()
@@ -357,7 +381,7 @@ def test_quorum_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, **QUICK)
     n2, n4, n8 = cluster.nodes
     before = conf_bytes(n4)
-    n8.cli("config", "push", put(n8, commented(n8, "and then two die")))
+    n8.cli("config", "push", put(n8, risky(n8, "and then two die")))
     in_force(cluster, 2)
     n2.power_off()
     n8.power_off()
@@ -376,7 +400,7 @@ def test_everybody_loses_quorum_after_a_push(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, **QUICK)
     n4 = cluster.node(4)
     before = conf_bytes(n4)
-    n4.cli("config", "push", put(n4, commented(n4, "and then the switch dies")))
+    n4.cli("config", "push", put(n4, risky(n4, "and then the switch dies")))
     in_force(cluster, 2)
     cluster.cut()
     wait_for(lambda: all(conf_bytes(each) == stamped(before, 3) for each in cluster.nodes), "each takes it back alone")
@@ -456,10 +480,12 @@ def test_a_silent_edit_and_then_a_push(make_cluster: MakeCluster) -> None:
     n2, n4, n8 = cluster.nodes
     n8.corosync_conf = commented(n8, "silently")
     wait_for(lambda: "corolistener config push" in "".join(noted(n8, "config-differs")), "the edit is reported soon")
+    assert "+# silently" in n8.cli("config", "diff").stdout
     n2.cli("node", "edit", "2", "--name", "two")
     in_force(cluster, 2)
-    wait_for(lambda: f"the edited file is kept as {KEPT.format(1)}" in n8.log_text(), "its replacement, too")
-    assert b"# silently" in n8.path(KEPT.format(1)).read_bytes()
+    wait_for(lambda: noted(n8, "config-edit-replaced", kept=KEPT.format("1.edited")), "its replacement, too")
+    assert b"# silently" in n8.path(KEPT.format("1.edited")).read_bytes()
+    assert n8.cli("config", "show", "1").stdout == n2.cli("config", "show", "1").stdout
     n4.corosync_conf = commented(n4, "silently")
     said = refused(n2, "node", "edit", "2", "--name", "zwei")
     assert f"{CONF} of node 4 is 2:" in said

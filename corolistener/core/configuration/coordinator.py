@@ -75,7 +75,7 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
         return Probation(mine.cluster.id, mine.base, until)  # the master has the file before it offers it
     if offer is None or not offer.asked_by or offer.cause == Cause.NODE_EDITED.value or offer.config != s.local_file.file:
         return None
-    return Probation(offer.config, offer.base, until)
+    return None if offer.harmless else Probation(offer.config, offer.base, until)
 
 
 def configured(s: ConfigurationScope, cluster: Cluster) -> None:

@@ -5,7 +5,7 @@ reload -> commit. An offer is withdrawn if no quorum stored it or if corosync re
 transaction, files of a higher version remain, and the next master rolls them forward."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from corolistener.core.configuration.local_file import LocalFile
@@ -56,6 +56,8 @@ class Request:
     change: Change | None
     asked_by: NodeId = NodeId(0)
     number: int = 0
+    harmless: bool = False
+    """The prepared file has the same settings for the ring as the file in force."""
 
     @property
     def operators(self) -> bool:
@@ -64,7 +66,7 @@ class Request:
     @property
     def may_cost_nodes(self) -> bool:
         """Whether an operator's change may break the ring. Name, priority and replication of a node cannot."""
-        return self.operators and self.cause is not Cause.NODE_EDITED
+        return self.operators and self.cause is not Cause.NODE_EDITED and not self.harmless
 
 
 @dataclass(slots=True)
@@ -120,7 +122,8 @@ class Transaction:
         self.asked = frozenset(members)
         request, cluster = self.request, self.cluster
         out.note(NoteCode.OFFERED, version=cluster.id.version, sha=cluster.id.sha256[:8], cause=request.cause.value)
-        out.do(Multicast(Offer(cluster.id, self.base, request.cause.value, cluster.nodes, request.asked_by, request.number)))
+        offer = Offer(cluster.id, self.base, request.cause.value, cluster.nodes, request.asked_by, request.number)
+        out.do(Multicast(replace(offer, harmless=request.harmless)))
 
     def unstored(self, node: NodeId, message: Unstored) -> None:
         """Record that a member cannot store the offered file."""
@@ -184,6 +187,7 @@ class Transaction:
             self._failed(outcome.why or outcome.result.value, now, timing, out)
         else:
             self.cluster, self.stage = outcome.cluster, Stage.INSTALLING
+            self.request = self.request and replace(self.request, harmless=("ring", "same") in outcome.facts)
             local_file.put(outcome.cluster.id, outcome.text, out)
         return True
 

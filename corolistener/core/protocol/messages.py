@@ -257,6 +257,8 @@ class Offer:
     nodes: tuple[NodeEntry, ...]
     asked_by: NodeId = NodeId(0)
     request: int = 0
+    harmless: bool = False
+    """The change cannot break the ring, so it is never rolled back."""
 
 
 @dataclass(frozen=True, slots=True)
