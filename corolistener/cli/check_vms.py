@@ -4,6 +4,7 @@ import importlib.util
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -69,7 +70,8 @@ def needs(found: Found) -> Iterator[Finding]:
     except ClientError:  # another check reports this
         return
     for need in next((node.get("lacks") or () for node in told["nodes"] if node["id"] == me), ()):
-        yield Finding(WARNING, "vms", f"VMs that need it do not start here: there is no {need}")
+        verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
+        yield Finding(WARNING, "vms", f"VMs that need it {verb}: there is no {need}")
     for why in ("bound", "unkept"):
         if vms := told["owed"].get(why, 0):
             text = f"{vm_words.count(vms)}: {render.word(render.OWED, why)}; see `corolistener vm list`"
@@ -91,7 +93,7 @@ def _hook(found: Found) -> Iterator[Finding]:
 def _hypervisors() -> dict[str, float]:
     """The running daemons of libvirt, and when they started, in seconds since 1970."""
     found = {}
-    boot = next(int(line.split()[1]) for line in (PROC / "stat").read_text().splitlines() if line.startswith("btime"))
+    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
     for process in PROC.glob("[0-9]*"):
         try:
             name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(")")

@@ -1,5 +1,6 @@
 """Decides when an operation on VMs has ended. cli/waiting calls these objects with each poll."""
 
+from collections import Counter
 from typing import Any
 
 from corolistener.cli import ask, vm_words
@@ -7,6 +8,8 @@ from corolistener.cli.waiting import Seen
 from corolistener.client import Client
 
 Frame = dict[str, Any]
+MOVES_MOST = 2
+"""`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
 """Number of successive polls that must see a VM as given up, because the master may still give it to another node."""
 OBSTACLES_MOST = 3
@@ -93,6 +96,9 @@ class Draining:
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
         self.node, self.name, self.names, self.total = node, vm_words.called(names, node), names, total
         self.stuck = 0
+        self.moving: set[str] = set()
+        self.moves = Counter[str]()
+        self.failed: dict[str, str] = {}
 
     def __call__(self, daemon: Client) -> Seen:
         answer = ask.vms(daemon, node=self.node)
@@ -108,15 +114,24 @@ class Draining:
             return Seen(f"{self.name} is in maintenance, and nothing runs there{rest}", 0)
         line = f"{len(left)} of {vm_words.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_words.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
+        failed = self._failures(left)
         if moving:
             self.stuck = 0
             return Seen(f"{line}; on its way: {', '.join(moving)}")
         stays = self._stays(daemon)
-        self.stuck = self.stuck + 1 if len(stays) == len(left) else 0
-        troubles = [(vm["name"], each) for vm in left for each in vm["troubles"] if each["node"] == self.node]
-        failed = {name: each["why"] or "it does not stay running" for name, each in troubles}
+        hopeless = all(vm["name"] in stays or self.moves[vm["name"]] >= MOVES_MOST for vm in left)
+        self.stuck = self.stuck + 1 if hopeless else 0
         line += "".join(f"; {name}: {why}" for name, why in [*(failed | stays).items()][:OBSTACLES_MOST])
         return Seen(f"{line}; the cluster tries again", 1) if self.stuck >= SURE else Seen(line)
+
+    def _failures(self, left: list[dict[str, Any]]) -> dict[str, str]:
+        """Count the moves that have begun. Returns the last trouble of each VM: nodes report it only until the move ends."""
+        moving = {vm["name"] for vm in left if vm["to"] is not None}
+        self.moves.update(moving - self.moving)
+        self.moving = moving
+        troubles = [(vm["name"], each) for vm in left for each in vm["troubles"] if each["node"] == self.node]
+        self.failed |= {name: each["why"] or "it does not stay running" for name, each in troubles}
+        return {vm["name"]: self.failed[vm["name"]] for vm in left if vm["name"] in self.failed}
 
     def _stays(self, daemon: Client) -> dict[str, str]:
         """Why VMs cannot leave the node as long as nothing else changes, by name."""

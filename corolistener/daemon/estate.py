@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.core.model.config import Care, Cluster, OnShutdown, Unreconciled
-from corolistener.core.model.needs import needs_of
+from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import EditVm, KeepDefinitions, ReadDefinition, Record, TicketedAction
@@ -190,7 +190,8 @@ class Estate:
             if version != self._told:
                 self._told = version
                 texts = {row.vm.later: row.vm for row in rows.values()}
-                self.hypervisor.need(frozenset[str]().union(*map(needs_of, texts.values())))
+                self.hypervisor.need(frozenset[str]().union(*(needs_of(vm) | live_needs(vm) for vm in texts.values())))
+                self.hypervisor.manage({row.vm.uuid: name for name, row in rows.items()})
 
 
 def _names(cluster: Cluster) -> dict[NodeId, str]:

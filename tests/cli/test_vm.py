@@ -390,6 +390,12 @@ def test_a_drain_says_what_cannot_go(typed: Type, scene: Scene) -> None:
     assert (done.status, done.err) == (1, f"corolistener: {why}; the cluster tries again\n")
 
 
+def test_a_drain_ends_with_the_reason_if_migrations_fail_again(typed: Type, scene: Scene) -> None:
+    scene.play("hang n1 vm-migrate-fails")
+    done = typed("drain", "n1")
+    assert (done.status, "; web: " in done.err, done.err.endswith("; the cluster tries again\n")) == (1, True, True), done.err
+
+
 def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Scene, root: Path) -> None:
     scene.play("lacks n2 bridge:vmbr9", "vm create big needs=bridge:vmbr9 memory=1G on n1", "settle")
     shown = typed("vm", "show", "big").out

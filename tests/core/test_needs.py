@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.model import needs
 from corolistener.core.model.later import Later
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.core.placement.inputs import what_if
+from corolistener.core.placement.inputs import choose, what_if
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import plan
 from corolistener.core.state import State
@@ -116,3 +116,15 @@ def test_a_live_migration_takes_along_what_only_its_node_has() -> None:
     assert home in (N1, N2)
     teller.play([f"kill n{home}", "advance 30s"])
     assert state(teller, N3).replica.ledger.placements[WEB].node == home, "it waits for its node"
+
+
+@pytest.mark.parametrize("home_lacks", [False, True])
+def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -> None:
+    """If even the VM's own node reports that it lacks the feature, such reports mean nothing."""
+    lacks = [f"lacks n{node} cpu-feature:avx2" for node in ((1, 2, 3) if home_lacks else (1, 2))]
+    s = state(cluster(*lacks, "vm create web on n3", "settle"))
+    row = s.replica.ledger.placements[WEB]
+    row = replace(row, vm=replace(row.vm, later=needs.stored([], "Nehalem -hle +aes +avx2")))
+    assert choose(s, [row], [N3]).owed == ()
+    refused = [each.refusals for each in choose(s, [row], [N3], live=True).owed]
+    assert refused == ([] if home_lacks else [(Refusal(Obstacle.NEED, 2, "cpu-feature avx2"),)])

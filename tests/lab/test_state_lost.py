@@ -49,3 +49,14 @@ def test_a_vm_that_libvirt_does_not_know_any_more_is_not_started_beside_itself()
         made.runs_on("web", n3)
         assert noted(n3, "vm-process-ended", vm="web")
         assert n3.hypervisor.states()["web"] == "running"
+
+        # The daemon restarts too, so only the ledger knows the VM.
+        old = n3.hypervisor.processes()["web"]
+        n3.hypervisor.stop()
+        for lost in ("/run/libvirt/qemu/web.xml", "/etc/libvirt/qemu/web.xml"):
+            n3.path(lost).unlink()
+        n3.kill_daemon()
+        n3.hypervisor.start()
+        wait_for(lambda: len(noted(n3, "vm-process-ended", vm="web")) == 2, "the next daemon ends the process")
+        assert old not in n3.hypervisor.processes().values()
+        made.runs_on("web", *made.cluster.nodes)

@@ -15,24 +15,27 @@ from corolistener.ids import VmName
 
 KEY = "needs"
 """The name in `Vm.later`."""
+CPU_KEY = "cpu"
+"""The name in `Vm.later` for the CPU that the running instance has got. Only a live migration needs that CPU: with libvirt's
+`host-model`, a start takes what the node has."""
 OWN = "its"
 """The kind of things that only the VM's own node has: `its firmware variables`. A live migration takes them along."""
-NEEDS_MOST, LENGTH_MOST = 32, 256
+NEEDS_MOST, LENGTH_MOST = 96, 256
 """Maximum number of needs of a VM, and the maximum length of one in characters. Others are ignored: a start may then fail."""
 LACKS_MOST = 256
 """Maximum number of needs that a node reports as lacking. If there are more, it reports only their kinds."""
 
 
-def stored(needs: Iterable[str]) -> Later:
-    """Return `Vm.later` with these needs."""
+def stored(needs: Iterable[str], cpu: str = "") -> Later:
+    """Return `Vm.later` with these needs. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
     found = sorted({each for each in needs if len(each) <= LENGTH_MOST})
-    return ((KEY, json.dumps(found[:NEEDS_MOST])),)
+    return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(found[:NEEDS_MOST])))
 
 
 @lru_cache(maxsize=1 << 14)
-def _read(later: Later) -> frozenset[str]:
+def _read(later: Later, key: str = KEY) -> frozenset[str]:
     try:
-        found = json.loads(dict(later).get(KEY, "[]"))
+        found = json.loads(dict(later).get(key, "[]"))
     except (ValueError, RecursionError):
         return frozenset()
     return frozenset(each for each in found if isinstance(each, str)) if isinstance(found, list) else frozenset()
@@ -48,6 +51,19 @@ def needs_of(vm: Vm) -> frozenset[str]:
     return _read(vm.later) if vm.later else frozenset()
 
 
+@lru_cache(maxsize=1 << 10)
+def of_cpu(cpu: str) -> frozenset[str]:
+    """Return the needs for `MODEL -DISABLED +REQUIRED ...`. Each required feature is a need, so that a refusal can name it."""
+    words = cpu.split()
+    model = " ".join(("cpu", *(word for word in words if not word.startswith("+"))))
+    return frozenset([model, *(f"cpu-feature {word[1:]}" for word in words if word.startswith("+"))] if words else [])
+
+
+def live_needs(vm: Vm) -> frozenset[str]:
+    """Return what only a live migration of the VM needs."""
+    return frozenset[str]().union(*map(of_cpu, _read(vm.later, CPU_KEY)))
+
+
 @lru_cache(maxsize=1 << 14)
 def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
     """Return those needs that a node does not have if it reports `lacks`. No other node has the things of kind OWN."""
@@ -60,11 +76,11 @@ def bounded(lacks: Iterable[str]) -> frozenset[str]:
     return found if len(found) <= LACKS_MOST else frozenset(map(_kind, found))
 
 
-def migrating(vm: Vm) -> Vm:
-    """Return the VM without what a live migration takes along."""
+def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
+    """Return the VM without what a live migration takes along, and with `more` needs."""
     needs = needs_of(vm)
-    kept = [each for each in needs if _kind(each) != OWN]
-    return vm if len(kept) == len(needs) else replace(vm, later=stored(kept))
+    kept = {each for each in needs if _kind(each) != OWN} | more
+    return vm if kept == needs else replace(vm, later=((KEY, json.dumps(sorted(kept))),))
 
 
 def _kind(need: str) -> str:

@@ -95,7 +95,11 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
     """Return the VM as the planner must see it for a live migration, which needs less than a start. A VM that does not run is
     started on the other node."""
     report = member_reports.report_of(s, row.vm.name, row.node)
-    return needs.migrating(row.vm) if report is not None and report.state is VmState.RUNNING else row.vm
+    if report is None or report.state is not VmState.RUNNING:
+        return row.vm
+    # If the node that runs the VM reports that it lacks a CPU feature, libvirt cannot tell which nodes have that feature.
+    home = s.group.peers[row.node].capacity
+    return needs.migrating(row.vm, needs.live_needs(row.vm) - (home.lacks if home is not None else NONE))
 
 
 def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:

@@ -190,7 +190,7 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
         domain.setMetadata(ELEMENT, None, None, texts.COPY, LIVE)
         return
     definition = texts.digest(texts.canonical(domain.XMLDesc(DEFINITION))) if domain.isPersistent() else ""
-    element = texts.copy_element(generation, definition, suspended, ending)
+    element = texts.copy_element(generation, definition, suspended, ending, domain.ID())
     domain.setMetadata(ELEMENT, element, texts.COPY_KEY, texts.COPY, LIVE)
 
 

@@ -94,6 +94,8 @@ class Hypervisor:
         self._sights: dict[VmName, Sight] = {}
         self._defined: dict[VmName, str] = {}
         self._named: dict[VmName, tuple[str, int]] = {}
+        self._managed: Mapping[str, VmName] = {}
+        self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
         self._looking: set[VmName] = set()
@@ -256,6 +258,12 @@ class Hypervisor:
             if self._lines is not None:
                 self._spawn(self._remeasure(self._lines))
 
+    def manage(self, names: Mapping[str, VmName]) -> None:
+        """Set the VMs of the ledger, by UUID. Only that identifies the process of a VM that libvirt has lost completely."""
+        if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
+            self._lost.set()  # the next connection ends the process
+        self._managed = names
+
     async def _remeasure(self, lines: Lines) -> None:
         with contextlib.suppress(Fault, TimeoutError):
             await self._measure(lines)
@@ -312,11 +320,12 @@ class Hypervisor:
     async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Sight]) -> list[VmName]:
         """End the processes of our VMs that libvirt does not know any more. Returns the names of these VMs."""
         known = {sight.uuid: (name, sight) for name, sight in {**self._sights, **sights}.items()}
-        active = {sight.uuid for sight in sights.values() if sight.id >= 0}
+        self._orphans = processes.keys() - {sight.uuid for sight in sights.values() if sight.id >= 0}
         ended = []
         for uuid, pid in processes.items():
-            name, sight = known.get(uuid, (VmName(""), None))
-            if sight is not None and not sight.why and uuid not in active and await detached(partial(leftovers.end, pid, uuid)):
+            name, sight = known.get(uuid, (self._managed.get(uuid, VmName("")), None))
+            ours = bool(name) if sight is None else not sight.why
+            if ours and uuid in self._orphans and await detached(partial(leftovers.end, pid, uuid)):
                 self._told("vm-process-ended", {"vm": name, "pid": pid})
                 ended.append(name)
         return ended

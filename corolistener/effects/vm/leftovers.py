@@ -27,9 +27,10 @@ def processes() -> dict[str, int]:
 
 
 def _uuid(pid: int) -> str:
-    """The UUID on the command line of a QEMU process, "" for other processes. Raises OSError."""
+    """The UUID on the command line of a QEMU process that libvirt has started, "" for other processes. Raises OSError."""
     words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
-    if b"-uuid" not in words[:-1] or b"qemu" not in words[0]:
+    # The name of the program says little: Debian's is also /usr/bin/kvm.
+    if b"-uuid" not in words[:-1] or not any(word.startswith(b"guest=") for word in words):
         return ""
     return words[words.index(b"-uuid") + 1].decode(errors="replace")
 

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
+from corolistener.core.model.needs import of_cpu
+
 KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
 KIB = {"": 1, "k": 1, "kib": 1, "m": 1024, "mib": 1024, "g": 1024**2, "gib": 1024**2}
@@ -14,17 +16,23 @@ ON_DISK = ("file ", "directory ", "hugepages ", "bridge ", "device ")
 """How the needs begin that the node answers without libvirt."""
 ENDS = ("serial", "parallel", "console", "channel")
 """Devices of a VM whose other end is on the node."""
+FILES = ("os/kernel", "os/initrd", "os/dtb", "os/loader", "os/acpi/table", "devices/emulator", "devices/rng/backend")
+FILE_ATTRIBUTES = (
+    *(("devices/*/rom", "file"), ("sysinfo/entry", "file"), ("devices/graphics/gl", "rendernode")),
+    *(("devices/interface/script", "path"), ("devices/interface[@type='vhostuser']/source[@mode='client']", "path")),
+)
 
 
 def needs_of(top: Element) -> Iterator[str]:
     """Yield what the definition needs. Disks are not included: see texts.Disk. Neither are devices that bind the VM."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
-        yield from _cpu(top)
+        yield from sorted(of_cpu(cpu_of(top)))
     machine = top.find("os/type")
     if machine is not None and machine.get("machine"):
         yield f"machine {machine.get('machine')}"
-    paths = [top.findtext(tag) or "" for tag in ("os/kernel", "os/initrd", "os/dtb", "os/loader", "devices/emulator")]
+    paths = [each.text or "" for tag in FILES for each in top.iterfind(tag)]
+    paths += [each.get(key, "") for tag, key in FILE_ATTRIBUTES for each in top.iterfind(tag)]
     yield from (f"file {path.strip()}" for path in paths if path.strip().startswith("/"))
     for page in top.iterfind("memoryBacking/hugepages"):
         sizes = [_kib(each) for each in page.iterfind("page")]
@@ -35,18 +43,21 @@ def needs_of(top: Element) -> Iterator[str]:
         for kind, key, word in (("bridge", "bridge", "bridge"), ("network", "network", "network"), ("direct", "dev", "device")):
             if source is not None and interface.get("type") == kind and source.get(key):
                 yield f"{word} {source.get(key)}"
+    yield from (f"filter {each.get('filter')}" for each in top.iterfind("devices/interface/filterref[@filter]"))
+    yield from (f"secret {each.get('uuid')}" for each in top.iterfind("devices/disk//secret[@uuid]"))
+    yield from (f"directory {os.path.dirname(each.get('file', ''))}" for each in top.iterfind("devices/*/log[@file]"))
     for tag in ENDS:
         for end in top.iterfind(f"devices/{tag}"):
             yield from _end(end)
 
 
-def _cpu(top: Element) -> Iterator[str]:
-    """The CPU model that a start compares with the node's CPU, with features that are required (+) or not (-) besides."""
+def cpu_of(top: Element) -> str:
+    """The CPU model that libvirt compares with the node's CPU, with features that are required (+) or not (-); or ''."""
     cpu = top.find("cpu[@mode='custom']")
-    if cpu is None or cpu.get("check") == "none" or not (model := cpu.findtext("model")):
-        return
+    if top.get("type") != "kvm" or cpu is None or cpu.get("check") == "none" or not (model := cpu.findtext("model")):
+        return ""
     features = [(each.get("policy", "require") == "require", each.get("name", "")) for each in cpu.iterfind("feature")]
-    yield " ".join(("cpu", model.strip(), *(f"{'+' if required else '-'}{name}" for required, name in sorted(features))))
+    return " ".join((model.strip(), *(f"{'+' if required else '-'}{name}" for required, name in sorted(features))))
 
 
 def _kib(page: Element) -> int:
@@ -63,7 +74,7 @@ def _end(end: Element) -> Iterator[str]:
     created = end.get("type") == "file" or (end.get("type") == "unix" and source.get("mode") != "connect")
     if created:
         yield f"directory {os.path.dirname(path)}"
-    elif end.get("type") in ("dev", "pipe"):
+    elif end.get("type") in ("dev", "pipe") or (end.get("type") == "unix" and source.find("reconnect[@enabled='yes']") is None):
         yield f"file {path}"
 
 

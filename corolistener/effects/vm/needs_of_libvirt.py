@@ -1,5 +1,6 @@
-"""Finds what a definition needs and this node's libvirt lacks: networks, CPUs, machine types."""
+"""Finds what a definition needs and this node's libvirt lacks: networks, filters, secrets, CPUs, machine types."""
 
+import contextlib
 from collections.abc import Iterable
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
@@ -8,15 +9,20 @@ import libvirt
 
 from corolistener.effects.vm.lines import Connection, code
 
+PLAIN = ("486", "-vme", "-pse")
+"""A CPU that every x86 node has, to ask about one feature."""
+
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
-    """The networks, CPUs and machine types among `needs` that this node does not have. Blocks. Raises libvirtError."""
+    """Those of `needs` that libvirt is asked about and that this node does not have. Blocks. Raises libvirtError."""
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
-        if kind == "network" and not _active(connection, name):
+        if kind in ("network", "filter", "secret") and not _has(connection, kind, name):
             missing.add(need)
         if kind == "cpu" and not _compatible(connection, *name.split()):
+            missing.add(need)
+        if kind == "cpu-feature" and not _compatible(connection, *PLAIN, f"+{name}") and _compatible(connection, *PLAIN):
             missing.add(need)
         if kind == "machine":
             machines = machines or _machines(connection)
@@ -25,11 +31,15 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
     return frozenset(missing)
 
 
-def _active(connection: Connection, name: str) -> bool:
+def _has(connection: Connection, kind: str, name: str) -> bool:
+    """False also if the driver or the daemon for this kind is missing (virtnetworkd): then a start fails too."""
     try:
-        return bool(connection.networkLookupByName(name).isActive())
-    except libvirt.libvirtError as error:
-        return code(error) != int(libvirt.VIR_ERR_NO_NETWORK)  # without a driver for networks, nothing is known
+        if kind == "network":
+            return bool(connection.networkLookupByName(name).isActive())
+        (connection.nwfilterLookupByName if kind == "filter" else connection.secretLookupByUUIDString)(name)
+    except libvirt.libvirtError:
+        return False
+    return True
 
 
 def _compatible(connection: Connection, model: str = "", *features: str) -> bool:
@@ -37,8 +47,12 @@ def _compatible(connection: Connection, model: str = "", *features: str) -> bool
     SubElement(cpu, "model").text = model
     for each in features:
         SubElement(cpu, "feature", policy="require" if each.startswith("+") else "disable", name=each[1:])
+    xml = ElementTree.tostring(cpu, "unicode")
+    with contextlib.suppress(libvirt.libvirtError):  # KVM emulates features that the processor lacks, for example x2apic
+        if connection.compareHypervisorCPU(None, None, None, "kvm", xml) != libvirt.VIR_CPU_COMPARE_INCOMPATIBLE:
+            return True
     try:
-        return int(connection.compareCPU(ElementTree.tostring(cpu, "unicode"))) != int(libvirt.VIR_CPU_COMPARE_INCOMPATIBLE)
+        return int(connection.compareCPU(xml)) != int(libvirt.VIR_CPU_COMPARE_INCOMPATIBLE)
     except libvirt.libvirtError as error:
         return code(error) != int(libvirt.VIR_ERR_INTERNAL_ERROR)  # this error means that libvirt does not know the model
 

@@ -34,6 +34,7 @@ PAUSES = {
     libvirt.VIR_DOMAIN_PAUSED_SHUTTING_DOWN: Pause.BUSY,
 }
 """The meaning of libvirt's reasons. All others (migration, dump, save, snapshot) mean BUSY while that job runs."""
+REVERTED = (libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_FROM_SNAPSHOT)
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
 
@@ -121,6 +122,9 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
+    if (state, reason) == REVERTED and live.labelled_id != str(number):
+        # The label is as old as the snapshot, but the memory is not outdated: the disks went back with it.
+        live = replace(live, generation=0, suspended="", ending=False)
     runs = VmState.SUSPENDED if state in STILL else VmState.RUNNING
     pause = paused(domain, state, reason, live)
     autostart = False
@@ -210,7 +214,7 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         nodes=nodes,
         definition=definition,
         uuid=written.uuid,
-        later=stored(needs),
+        later=stored(needs, live.cpu),
     )
     why = _unmanaged(policy, local, rules.settings.manage)
     return (replace(vm, definition="", later=()) if why else vm), why  # definitions of VMs that are not ours are not shared
@@ -238,11 +242,11 @@ def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str],
                 continue
             try:
                 pool = connection.storagePoolLookupByName(storage.removeprefix(POOL))
-            except libvirt.libvirtError as error:
-                if code(error) in (libvirt.VIR_ERR_NO_STORAGE_POOL, libvirt.VIR_ERR_NO_SUPPORT):
-                    continue
-                raise
-            paths[storage] = ElementTree.fromstring(pool.XMLDesc(0)).findtext("target/path", "")
-            if pool.isActive():
-                reached.add(storage)
+                paths[storage] = ElementTree.fromstring(pool.XMLDesc(0)).findtext("target/path", "")
+                if pool.isActive():
+                    reached.add(storage)
+            except libvirt.libvirtError:
+                # Pools may have a daemon of their own, virtstoraged. Without it, VMs can still be watched and suspended.
+                if not connection.isAlive():
+                    raise
     return paths, frozenset(reached)

@@ -12,14 +12,15 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.needs import needs_of, state_of
+from corolistener.effects.vm.needs import cpu_of, needs_of, state_of
 from corolistener.effects.vm.storages import Disk
 from corolistener.ids import NodeId
 
 COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
 """Namespace of `<corocopy:copy generation="7" definition="…" suspended="user" ending="asked"/>`. `suspended`: the user
 suspended the VM (`user`), or this node did and no other node knows it yet (`node`). `ending`: we asked the guest to shut down.
-An arriving instance is not defined yet, so `definition` names its definition."""
+An arriving instance is not defined yet, so `definition` names its definition. `id`: libvirt's number of the
+instance that got the label."""
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2">`. It may contain any number of `<corovm:together>GROUP`,
 `<corovm:apart>GROUP` and `<corovm:node>ID`. Everything is optional."""
@@ -29,6 +30,13 @@ MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>"
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
 """A drive that needs no change, or cannot have one: libvirt knows no such policy for images on a network."""
 POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
+PASSED = {
+    "tpm": "devices/tpm/backend[@type='passthrough']",
+    "network card": "devices/interface[@type='hostdev']",
+    "input": "devices/input/source",
+    "nvdimm": "devices/memory[@model='nvdimm']",
+}
+"""Devices of the node that a definition does not write as `hostdev`."""
 KIB = {"b": 1 / 1024, "bytes": 1 / 1024, "k": 1, "kib": 1, "kb": 1000 / 1024, "m": 1024, "mib": 1024, "mb": 1e6 / 1024}
 KIB |= {"g": 1024**2, "gib": 1024**2, "gb": 1e9 / 1024, "t": 1024**3, "tib": 1024**3, "tb": 1e12 / 1024}
 
@@ -40,7 +48,7 @@ class Content:
     `needs`, `state`: what else it needs from its node, and the files with its own state (effects/vm/needs). `copying`: the disk
     that a block job copies or commits, "" if there is none. `suspended`: who suspended the instance, from its label. `ending`:
     the label shows that we requested a shutdown. `id`: libvirt's number of the instance, -1 if there is none. `mistakes`:
-    errors in our own metadata.
+    errors in our own metadata. `cpu`: see `cpu_of`.
     """
 
     uuid: str
@@ -51,7 +59,9 @@ class Content:
     bound: str = ""
     needs: tuple[str, ...] = ()
     state: tuple[tuple[str, str], ...] = ()
+    cpu: str = ""
     generation: int = 0
+    labelled_id: str = ""
     definition: str = ""
     suspended: str = ""
     ending: bool = False
@@ -76,8 +86,10 @@ def content(xml: str) -> Content:
         disks=tuple(_disks(top)),
         bound=_bound(top),
         needs=tuple(needs_of(top)),
+        cpu=cpu_of(top),
         state=tuple(state_of(top)),
         generation=int(mark.get("generation", "")) if NUMBER.fullmatch(mark.get("generation", "")) else 0,
+        labelled_id=mark.get("id", ""),
         definition=mark.get("definition", ""),
         suspended=mark.get("suspended", ""),
         ending=mark.get("ending") == "asked",
@@ -139,9 +151,7 @@ def _bound(top: Element) -> str:
     for device in top.iterfind("devices/hostdev"):
         if device.get("type") not in ("scsi_host", "net"):
             return f"a device of the node ({device.get('type')})"
-    if top.find("devices/tpm/backend[@type='passthrough']") is not None:
-        return "a device of the node (tpm)"
-    return ""
+    return next((f"a device of the node ({what})" for what, path in PASSED.items() if top.find(path) is not None), "")
 
 
 def policy_of(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
@@ -194,9 +204,10 @@ def vm_element(policy: Policy) -> str | None:
     return ElementTree.tostring(top, "unicode") if top.attrib or len(top) else None
 
 
-def copy_element(generation: int, definition: str, suspended: str = "", ending: bool = False) -> str:
-    """Our element of an instance."""
+def copy_element(generation: int, definition: str, suspended: str = "", ending: bool = False, number: int = -1) -> str:
+    """Our element of an instance. `number`: libvirt's id of the instance."""
     more = (f' suspended="{suspended}"' if suspended else "") + (' ending="asked"' if ending else "")
+    more += f' id="{number}"' if number >= 0 else ""
     return f'<copy generation="{generation}" definition="{definition}"{more}/>'
 
 

@@ -4,14 +4,17 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
+import libvirt
 import pytest
 from lab.cluster import Cluster
+from lab.hypervisor import domain_xml
 
+from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.detached import detached
 from corolistener.effects.vm import room
 
-from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, eventually, migration, opened, running, two_of
+from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
 
 ISO = "/var/lib/guest.iso"
 DRIVE = f"<disk type='file' device='cdrom'><source file='{ISO}'/><target dev='hdc' bus='ide'/><readonly/></disk>"
@@ -81,10 +84,49 @@ def test_a_machine_type_or_a_cpu_is_missing(qemu: Qemu) -> None:
             assert '"machine pc-' in own
             machine = next(each for each in own.split('"') if each.startswith("machine "))
             gone = {"machine pc-i440fx-99.1", "cpu qemu64 +svm +vmx", "cpu no-such-model"}  # no CPU has both features
+            gone |= {"network default", "filter clean-traffic"}  # this libvirt has no drivers for them
             qemu.effect_.need(frozenset({machine, "cpu qemu64 -svm", *gone}))
             await eventually(lambda: lacks(qemu) == gone, lambda: lacks(qemu))
 
     asyncio.run(story())
+
+
+@pytest.mark.skipif(not Path("/dev/kvm").exists(), reason="needs KVM")
+def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(qemu: Qemu) -> None:
+    async def story() -> None:
+        async with opened(qemu):
+            vm = qemu.vm("modelled")
+            text = domain_xml(vm.name, kvm=True).replace("<features>", "<cpu mode='host-model'/><features>")
+            qemu.shelf[vm.name, vm.definition] = text.encode()
+            assert (await qemu.start(vm)).why == ""
+            await qemu.see(vm, SUSPENDED, 1)
+            seen = qemu.told.instances[vm.name].vm
+            assert "cpu-feature hypervisor" in live_needs(seen) - needs_of(seen)
+            qemu.effect_.need(live_needs(seen) | {"cpu-feature ia64"})
+            await eventually(lambda: "cpu-feature ia64" in lacks(qemu), lambda: lacks(qemu))
+            print(seen.later, lacks(qemu))
+            assert "cpu-feature hypervisor" not in lacks(qemu)
+
+    asyncio.run(story())
+
+
+def test_vms_are_watched_while_the_daemon_for_pools_is_away(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Debian has no modular daemons, so the library's call fails here as it does without virtstoraged."""
+
+    def away(*_: object) -> None:
+        raise libvirt.libvirtError("Failed to connect socket to '/run/libvirt/virtstoraged-sock'")
+
+    async def story(stage: Libvirt) -> None:
+        async with opened(stage):
+            vm = stage.vm("web")
+            stage.start_by_hand(vm)
+            await stage.see(vm, RUNNING)
+            await eventually(lambda: stage.told.capacities)
+            assert "pool:default-pool" not in stage.told.capacities[-1].storages
+
+    monkeypatch.setattr(libvirt.virConnect, "storagePoolLookupByName", away)
+    for stage in clean(Pretended(shared_storage=("/srv/shared", "pool:default-pool"))):
+        asyncio.run(story(stage))
 
 
 def test_a_vm_starts_and_migrates_without_its_cd(pair: tuple[WithCd, WithCd], cluster: Cluster) -> None:

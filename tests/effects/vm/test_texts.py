@@ -233,7 +233,7 @@ MANY = """<domain type='kvm'><name>web</name><uuid>u</uuid><memory>65536</memory
 NEEDED = {
     *("file /dev/kvm", "file /usr/share/OVMF/OVMF_CODE.fd", "file /boot/guest", "file /usr/bin/qemu-system-x86_64"),
     *("machine pc-q35-7.2", "hugepages 2048 KiB", "bridge vmbr0", "network default", "device eth1"),
-    *("cpu Skylake-Server -hle +vmx", "file /dev/ttyS0", "directory /var/log/guests", "directory /run/guests"),
+    *("cpu Skylake-Server -hle", "cpu-feature vmx", "file /dev/ttyS0", "directory /var/log/guests", "directory /run/guests"),
 }
 
 
@@ -251,6 +251,27 @@ def test_what_a_definition_needs_from_a_node() -> None:
     )
     assert judged_needs("/srv/shared/web.fd") == (NEEDED | {"its TPM state"}, {"/srv/shared"})
     assert content(frame()).needs == ("file /dev/kvm",)
+
+
+@pytest.mark.parametrize(
+    ("device", "need"),
+    [
+        ("<interface type='user'><filterref filter='clean-traffic'/></interface>", "filter clean-traffic"),
+        ("<interface type='user'><rom file='/srv/pxe.rom'/></interface>", "file /srv/pxe.rom"),
+        ("<interface type='vhostuser'><source path='/run/ovs/1' mode='client'/></interface>", "file /run/ovs/1"),
+        ("<disk type='network'><source><auth><secret type='ceph' uuid='1-2'/></auth></source></disk>", "secret 1-2"),
+        ("<rng><backend model='random'>/dev/hwrng</backend></rng>", "file /dev/hwrng"),
+        ("<serial type='pty'><log file='/var/log/vms/web'/></serial>", "directory /var/log/vms"),
+        ("<channel type='unix'><source mode='connect' path='/run/agent'/></channel>", "file /run/agent"),
+    ],
+)
+def test_what_a_device_needs(device: str, need: str) -> None:
+    assert content(f"<domain><devices>{device}</devices></domain>").needs == (need,)
+
+
+@pytest.mark.parametrize("device", ["<interface type='hostdev'/>", "<input type='evdev'><source dev='/dev/input/1'/></input>"])
+def test_a_device_of_the_node_binds_in_any_notation(device: str) -> None:
+    assert content(f"<domain><devices>{device}</devices></domain>").bound.startswith("a device of the node")
 
 
 def test_broken_hugepages_need_no_certain_size() -> None:
