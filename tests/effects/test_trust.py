@@ -1,6 +1,7 @@
 """Only root can change what root reads and runs: files, the directories above them, symbolic links."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -167,3 +168,11 @@ def test_programs_are_judged_with_their_interpreters(deep: Path, tmp_path: Path)
     assert [str(each) for each in problems] == [
         f"{script}: its interpreter {python}: every user can write {python} (mode 0777): chmod go-w {python}"
     ]
+
+
+def test_the_suggested_command_works_in_a_shell(tmp_path: Path) -> None:
+    path = tmp_path / "my hook's $file"
+    path.touch()
+    path.chmod(0o666)
+    subprocess.run(["sh", "-c", str(objection(path)).rpartition(": ")[2]], check=True)
+    assert path.stat().st_mode & 0o777 == 0o644
