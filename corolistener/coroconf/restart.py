@@ -10,19 +10,23 @@ from corolistener.coroconf.tree import Document
 NAMED = (
     *(f"totem.{key}" for key in ("transport", "ip_version", "cluster_name", "netmtu", "threads", "rrp_mode")),
     *(f"system.{key}" for key in ("move_to_root_cgroup", "allow_knet_handle_fallback", "sched_rr", "priority", "qb_ipc_type")),
-    "system.state_dir",
+    *("system.state_dir", "quorum.provider"),
 )
 SILENT = tuple(f"quorum.{key}" for key in ("wait_for_all", "last_man_standing", "auto_tie_breaker", "allow_downscale"))
-PORT = "totem.interface.mcastport"
-APART = ("totem.transport", PORT)
+LINK = "totem.interface"
+OF_KNET = (f"{LINK}.mcastport", f"{LINK}.knet_transport")
+OF_UDP = (f"{LINK}.mcastport", f"{LINK}.mcastaddr", f"{LINK}.broadcast")
+"""The settings from which corosync makes the sockets of a link, by transport. It does so only once."""
+APART = ("totem.transport", *OF_KNET, *OF_UDP)
 """Nodes that run with different values do not hear each other."""
-DEFAULTS = {"totem.transport": "knet"}
+DEFAULTS = {"totem.transport": "knet", f"{LINK}.knet_transport": "udp", f"{LINK}.broadcast": "no"}
 
 
 def changed(before: Document, after: Document) -> list[str]:
     """Return the settings that differ and that only a restart of corosync takes over."""
     plain = [path for path in (*NAMED, *SILENT) if _value(before.get(path), path) != _value(after.get(path), path)]
-    return [*plain, *([PORT] if _ports(before) != _ports(after) else [])]
+    sockets = OF_UDP if after.get("totem.transport") == "udp" else OF_KNET
+    return [*plain, *(path for path in sockets if _of_links(before, path) != _of_links(after, path))]
 
 
 def outdated(document: Document, running: Mapping[str, object]) -> list[str]:
@@ -44,6 +48,7 @@ def _value(value: object, path: str) -> str:
     return DEFAULTS.get(path, "") if value is None else str(value)
 
 
-def _ports(document: Document) -> dict[str, str]:
-    links = document.sections("totem.interface")
-    return {link.get("linknumber") or "0": port for link in links if (port := link.get("mcastport")) is not None}
+def _of_links(document: Document, path: str) -> dict[str, str]:
+    """Return the values of a setting that are not the default, by link."""
+    key, links = path.removeprefix(f"{LINK}."), document.sections(LINK)
+    return {link.get("linknumber") or "0": value for link in links if (value := link.get(key)) and value != DEFAULTS.get(path)}

@@ -15,6 +15,9 @@ BASE = b"totem {\n version: 2\n interface {\n  linknumber: 0\n }\n}\nquorum {\n 
         (b"version: 2", b"version: 2\n transport: knet", []),
         (b"version: 2", b"version: 2\n token: 5000", []),
         (b"linknumber: 0", b"linknumber: 0\n mcastport: 5555", ["totem.interface.mcastport"]),
+        (b"linknumber: 0", b"linknumber: 0\n knet_transport: sctp", ["totem.interface.knet_transport"]),
+        (b"linknumber: 0", b"linknumber: 0\n knet_transport: udp\n mcastaddr: 239.1.1.1", []),
+        (b"0\n }", b"0\n mcastaddr: 239.1.1.1\n }\n transport: udp", ["totem.transport", "totem.interface.mcastaddr"]),
         (b"votequorum", b"votequorum\n last_man_standing: 1", ["quorum.last_man_standing"]),
     ],
 )
