@@ -6,25 +6,15 @@ import re
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING
 
 from corolistener.cli import ask, vm_words
+from corolistener.cli.stores import Stores
 from corolistener.cli.verbs import Parser, complain, nearest
-from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.tree import parse
 from corolistener.daemon.catalogue import CATALOGUE
 from corolistener.daemon.log_line import line_of
-from corolistener.daemon.settings import Settings
-from corolistener.effects import files
-from corolistener.effects.keys import AUTHKEY
-from corolistener.errors import ConfigError, CorolistenerError, EffectError
-from corolistener.wire.pull import TEXT_MOST
-
-if TYPE_CHECKING:
-    from corolistener.effects.store.reader import Reader, Row, Wanted
-    from corolistener.effects.store.record import Place
+from corolistener.effects.store.reader import Reader, Row, Wanted
+from corolistener.effects.store.sharing import Newest
+from corolistener.errors import EffectError
 
 PAGE = 1000
 FIRST = 10
@@ -32,18 +22,19 @@ FIRST = 10
 OVERLAP = 1000
 """Events of several nodes can become visible in another order than that of their ids. So --follow reads the last ids again."""
 FOLLOW_S = 1.0
+TIME = "a time in UTC such as 2026-01-31T17:30, or how long ago: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 def arguments(parser: Parser) -> None:
-    """[--since TIME] [--until TIME] [--vm NAME] [--node NODE] [--code CODE] [--json] [--follow | --all]"""
-    when = "a time in UTC such as 2026-01-31T17:30, or how long ago: 90s, 10m, 2h, 7d"
-    parser.add_argument("--since", metavar="TIME", type=moment, help=f"events from then on: {when}")
+    """[--since TIME] [--until TIME] [--vm NAME] [--node NODE] [--code CODE] [--details] [--json] [--follow | --all]"""
+    parser.add_argument("--since", metavar="TIME", type=moment, help=f"events from then on: {TIME}")
     parser.add_argument("--until", metavar="TIME", type=moment, help="events before that")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events of this node or about it: id or name")
     parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
+    parser.add_argument("--details", action="store_true", help="also each action with its reason, and each change of state")
     parser.add_argument("--json", action="store_true", help="for programs: an object a line; keys are stable")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--follow", action="store_true", help="show new events as they come, until Ctrl-C")
@@ -71,17 +62,12 @@ def code(text: str) -> str:
 
 def run(args: argparse.Namespace) -> int:
     """Print the events. Raises ConfigError, EffectError, RequestRefused."""
-    settings = ask.load(args.config)
-    place = settings.events()
-    if place is None:
-        raise ConfigError(settings.path, settings.lines.get("store.url", 0), 'the store is switched off: [store] url = "off"')
-    from corolistener.effects.store.reader import Reader, Wanted
-
-    names = _names(settings)
-    node = _node(args.node, names) if args.node is not None else None
-    wanted = Wanted(args.since, args.until, args.vm, node, args.code)
+    stores = Stores(ask.load(args.config))
+    place, names = stores.place, stores.names
+    node = stores.node(args.node) if args.node is not None else None
+    wanted = Wanted(args.since, args.until, args.vm, node, (args.code,) if args.code else (), args.details)
     if args.all:
-        events, complete = _everywhere(settings, place, wanted, names)
+        events, complete = _everywhere(stores, wanted)
         _print(iter(events), names, args.json)
         return int(not complete)
     found = _followed if args.follow else _listed
@@ -96,52 +82,19 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _names(settings: Settings) -> dict[int, str]:
-    """What the nodes of corosync.conf are called, by id. Empty if the file cannot be used."""
-    path = Path(settings.cluster.corosync_conf)
-    try:
-        nodes = read_facts(parse(files.read(path, TEXT_MOST)[0], str(path))).nodes
-    except (CorolistenerError, OSError):
-        return {}
-    return vm_words.names_of({"id": int(node.nodeid), "name": node.name} for node in nodes)
-
-
-def _node(node: str, names: dict[int, str]) -> int:
-    """The id of the node. One that is not in corosync.conf any more can be given by its id."""
-    return int(node) if node.isascii() and node.isdigit() else ask.meant(node, list(names.items()))
-
-
-def _everywhere(settings: Settings, place: "Place", wanted: "Wanted", names: dict[int, str]) -> "tuple[list[Row], bool]":
-    """Return the events of all nodes by time, and whether they are complete. Prints which are missing. Raises ConfigError.
+def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
+    """Return the events of all nodes by time, and whether they are complete. Prints which are missing.
 
     A node whose clock differs from the one here gets the times of this one, so that a cause comes before its effect.
     """
-    from corolistener.effects.pull import Pull, compare
-    from corolistener.effects.store.sharing import newest, question, received
-
-    cluster = settings.cluster
-    keys = (Path(cluster.key_file), AUTHKEY)
-    asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, events=question(wanted)))
-    missing = [f"{address}: {why}" for address, why in asked.failures]
-    found: dict[tuple[str, int], Row] = {}
-    sources = [("here", partial(newest, each, wanted), 0.0) for each in place if each]
-    sources += [(vm_words.called(names, each.node), partial(received, each.events), each.ahead_s) for each in asked.answers]
-    for who, read, ahead_s in sources:
-        try:
-            sent = read()
-        except CorolistenerError as error:
-            missing.append(f"{who}: {error}")
-            continue
-        if not sent.complete:
-            missing.append(f"{who}: only the newest {len(sent.events)}; a shorter time or a filter shows all")
-        for each in sent.events:
-            found[each["process"], each["number"]] = {**each, "time": each["time"] - timedelta(seconds=ahead_s)}
+    found = stores.everywhere(Newest(wanted))
+    missing = found.missing + [f"{who}: only the newest ones; a shorter time or a filter shows all" for who in found.shortened]
     for why in missing:
         complain(f"events are missing: {why}")
-    return sorted(found.values(), key=lambda each: (each["time"], each["id"])), not missing
+    return found.by_time(), not missing
 
 
-def _listed(reader: "Reader", wanted: "Wanted") -> "Iterator[Row]":
+def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
     """Yield the events by time. Each page is a transaction, because a long one would keep SQLite's log from being emptied."""
     page = reader.listed(wanted, None, PAGE)
     while page:
@@ -149,7 +102,7 @@ def _listed(reader: "Reader", wanted: "Wanted") -> "Iterator[Row]":
         page = reader.listed(wanted, page[-1], PAGE)
 
 
-def _followed(reader: "Reader", wanted: "Wanted") -> "Iterator[Row]":
+def _followed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
     """Yield the events by time, and then new ones for ever."""
     last = reader.last()
     shown = {each["id"] for each in reader.arrived(wanted, last - OVERLAP)}
@@ -166,7 +119,7 @@ def _followed(reader: "Reader", wanted: "Wanted") -> "Iterator[Row]":
         time.sleep(FOLLOW_S)
 
 
-def _print(events: "Iterator[Row]", names: dict[int, str], as_json: bool) -> None:
+def _print(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
     for each in events:
         when = each["time"].isoformat(timespec="microseconds")
         if as_json:

@@ -231,7 +231,39 @@ VM: Keys = {
     "others[].uuid": Key("string", "The UUID of that VM."),
 }
 
-OBJECTS: dict[str, Keys] = {"status": STATUS, "node": NODE, "vm": VM, "refusal": REFUSAL}
+INCIDENT: Keys = {
+    "id": Key("string", "Id of the incident: the epoch of the last primary view before it."),
+    "began": Key("string", "The last sign of life, in UTC, as in ISO 8601."),
+    "ms": Key("number or null", "Its duration in milliseconds. Null if no end is recorded."),
+    "lost": Key("array of number", "Ids of the lost nodes."),
+    "quorum_kept": Key("boolean", "Whether one of the nodes that answered kept its lease."),
+}
+REPORT: Keys = {
+    **INCIDENT,
+    "summary": Key("array of object", "The milestones."),
+    "summary[].ms": Key("number", "Milliseconds after the last sign of life, like all times below."),
+    "summary[].text": Key("string", "What happened, for people."),
+    "vms": Key("array of object", "The VMs that did not run for some time."),
+    "vms[].vm": Key("string", "Name of the VM."),
+    "vms[].was": Key("number", "Id of its node before."),
+    "vms[].node": Key("number or null", "Id of its node afterwards."),
+    "vms[].down_ms": Key("number", "When it stopped."),
+    "vms[].up_ms": Key("number or null", "When it ran again, or was not wanted any more."),
+    "vms[].exact": Key("boolean", "Whether its nodes logged both times. Else the downtime was at most this long."),
+    "vms[].state": Key("string", "Its state afterwards: running, suspended, off, forgotten or lost."),
+    "vms[].why": Key("string", "Why no node took it, or empty."),
+    "last_words": Key("array of value", "For each node that wrote some: node, and the fields of its entry last-words."),
+    "timeline": Key("array of value", "Log entries in causal order: ms, and node, ring, severity, code, fields of events."),
+    "missing": Key("array of string", "What the report cannot tell, in words."),
+}
+OBJECTS: dict[str, Keys] = {
+    "status": STATUS,
+    "node": NODE,
+    "vm": VM,
+    "refusal": REFUSAL,
+    "incident": INCIDENT,
+    "report": REPORT,
+}
 """Objects that more than one output has, by name."""
 
 OUTPUTS: dict[str, Output] = {
@@ -327,7 +359,7 @@ OUTPUTS: dict[str, Output] = {
         {
             "time": Key("string", "Date and time in UTC, as in ISO 8601."),
             "node": Key("number", "Id of the node that has written the log entry."),
-            "severity": Key("string", "INFO, WARNING, ERROR or CRITICAL."),
+            "severity": Key("string", "DEBUG (with --details), INFO, WARNING, ERROR or CRITICAL."),
             "code": Key("string", "Code of the log entry, see corolistener-log(7)."),
             "fields": Key("object of string", "Its facts, by name."),
             "ring": Key(
@@ -335,6 +367,25 @@ OUTPUTS: dict[str, Output] = {
             ),
             "boot": Key("string", "Id of this boot of the node."),
             "boot_ms": Key("number", "Time since this boot, in milliseconds. It never goes back, unlike the date."),
+        },
+    ),
+    "incident last": Output("One object.", {}, like="report"),
+    "incident show": Output("One object.", {}, like="report"),
+    "incident list": Output(
+        "One object.",
+        {
+            "incidents": Key("array of incident", "The incidents, oldest first."),
+            "missing": Key("array of string", "Which nodes gave no events, or not all, in words."),
+        },
+    ),
+    "journal list": Output(
+        "One object.",
+        {
+            "journals": Key("array of object", "The saved journals, oldest first."),
+            "journals[].path": Key("string", "The file."),
+            "journals[].time": Key("string", "When it was saved, in UTC, as in ISO 8601."),
+            "journals[].why": Key("string", "asked, or broken after a violated invariant."),
+            "journals[].redacted": Key("boolean", "Whether secrets were removed."),
         },
     ),
     "replay": Output(

@@ -1,6 +1,6 @@
 """Replay a saved journal: show each event, and what the core decides now. Differences from the saved decisions are marked.
 
-Journals are saved when an invariant is violated, and by `journal-dump` on the control socket. If this program decides
+Journals are saved when an invariant is violated, and by `corolistener journal save`. If this program decides
 differently from the program that wrote the file, the step shows both decisions, and the exit status is 1.
 """
 

@@ -1,38 +1,68 @@
 """Explain why a node is master, or why a VM or a node is treated as it is, and what would change that.
 
-The answers come from the daemon's own rules at this moment. `corolistener events` shows what happened before."""
+The answers come from the daemon's own rules. The store keeps them whenever they change, for --at."""
 
 import argparse
 from collections.abc import Iterator
-from typing import Any
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
 
-from corolistener.cli import ask, render, vm_words
+from corolistener.cli import ask, events, render, vm_words, why_past
+from corolistener.cli.history_words import when
+from corolistener.cli.stores import Stores
 from corolistener.cli.verbs import Parser
+from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.daemon.asked import one_line
+from corolistener.daemon.overview import overview
+from corolistener.errors import RequestRefused
 
 Frame = dict[str, Any]
 
 
+class Facts(NamedTuple):
+    """What a daemon knows, or knew (daemon/overview). `vm`: the VM of the question; None if it is not managed."""
+
+    cluster: Frame
+    nodes: list[Frame]
+    vm: Frame | None
+
+
 def arguments(parser: Parser) -> None:
-    """master, vm NAME, node NODE"""
+    """master, vm NAME, node NODE; each with [--at TIME]"""
     about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
     about.add_parser("master", help="why this node is master, and why the others are not")
     about.add_parser("vm", help="why a VM is where it is, and where it would go").add_argument("name", metavar="NAME")
     about.add_parser("node", help="what a node is not used for").add_argument("name", metavar="NODE")
+    for each in about.choices.values():
+        each.add_argument("--at", metavar="TIME", type=_past, help=f"answer for that time, from the store: {events.TIME}")
+
+
+def _past(text: str) -> datetime:
+    found = events.moment(text)
+    if found > datetime.now(UTC):
+        raise argparse.ArgumentTypeError(f"{text} is in the future: it is {when(datetime.now(UTC))} now, and times are in UTC")
+    return found
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0."""
-    answers = {"master": _master, "vm": _vm, "node": _node}
-    print("\n".join(map(one_line, answers[args.about](args))))
+    """Return 0. Raises ConfigError, ClientError, RequestRefused."""
+    vm = args.name if args.about == "vm" else None
+    if args.at is not None:
+        past, heading = why_past.known_at(Stores(ask.load(args.config)), args.at, vm)
+        print(heading)
+        facts = Facts(past.cluster, past.nodes, past.vm)
+    else:
+        with ask.reader(args.config) as daemon:
+            cluster, nodes = overview(daemon.status(), daemon.request("vms", {"most": 0})["nodes"])
+        facts = Facts(cluster, nodes, ask.vm(args.config, vm) if vm is not None else None)
+    for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
+        print(one_line(line), flush=True)  # the next line may wait for other nodes
     return 0
 
 
-def _master(args: argparse.Namespace) -> Iterator[str]:
-    with ask.reader(args.config) as daemon:
-        status = daemon.status()
-    names, nodes = vm_words.names_of(status["nodes"]), {node["id"]: node for node in status["nodes"]}
+def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    status, names, nodes = facts.cluster, vm_words.names_of(facts.nodes), {node["id"]: node for node in facts.nodes}
     master = nodes.get(status["master"])
     if not status["quorate"]:
         yield render.NO_QUORUM
@@ -48,6 +78,7 @@ def _master(args: argparse.Namespace) -> Iterator[str]:
     if status["waits_for"]:
         former = vm_words.enumerated([vm_words.called(names, node) for node in status["waits_for"]])
         yield f"the service waits until it is certain that it does not run on {former} any more"
+    yield from why_past.last_master(args.config, args.at, status["master"])
 
 
 def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str:
@@ -59,7 +90,8 @@ def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str
     if master is None:
         return "could be master"
     edit = f"corolistener node edit {names[node['id']]} --priority {master['priority'] + 1}"
-    return f"could be master, too; `{edit}` would make it so"
+    tie = ", but the lower id wins among equals" if node["priority"] == master["priority"] else ""
+    return f"could be master, too{tie}; `{edit}` would make it so"
 
 
 def _missing(node: Frame) -> str:
@@ -73,42 +105,94 @@ def _obstacles(node: Frame) -> str:
     return "; ".join(render.obstacle(node, code) for code in node["why"])
 
 
-def _vm(args: argparse.Namespace) -> Iterator[str]:
-    found, names = ask.vm(args.config, args.name), ask.node_names(args.config)
+def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    found, names = facts.vm, vm_words.names_of(facts.nodes)
+    if found is None:
+        raise RequestRefused("unknown-vm", f"no managed VM was named {args.name!r} at that time")
     yield vm_words.standing(found, names)
-    here = vm_words.called(names, found["node"])
-    with ask.reader(args.config) as daemon:
-        planned = daemon.request("plan", {"lose": [found["node"]]})
-    for each in planned["placements"]:
-        if each["vm"] == found["name"]:
-            because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
-            yield f"without {here}, it would start on {vm_words.called(names, each['to'])}: {because}"
-    for each in planned["owed"]:
-        if each["vm"] == found["name"]:
-            yield f"without {here}, it would start nowhere: {vm_words.refusals(each['refusals'])}"
-    for each in found.get("lacks", ()):  # an older daemon does not send this key
-        yield f"it cannot start on {vm_words.called(names, each['node'])}, which has no {each['need']}"
+    if not facts.cluster["quorate"]:
+        yield render.NO_QUORUM
+    elif args.at is None:
+        yield from _elsewhere(args.config, found, facts.nodes)
+    if found["why"] == "no-proof":
+        yield _confirm(vm_words.called(names, found["node"]), found["node"])
+    yield from why_past.last_placement(args.config, args.at, found)
     needs, history = commands.about_vm("show", found["name"]), commands.history_of_vm(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
 
 
-def _node(args: argparse.Namespace) -> Iterator[str]:
-    asked = ask.node_id(args.config, args.name)
-    with ask.reader(args.config) as daemon:
-        status, carriers = daemon.status(), daemon.request("vms", {"most": 0})["nodes"]
-    node = next(each for each in status["nodes"] if each["id"] == asked)
-    carrier = next((each for each in carriers if each["id"] == asked), None)
-    name = vm_words.called(vm_words.names_of(status["nodes"]), asked)
+def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
+    """Where a VM would go now, and what each other node would do with it."""
+    names = vm_words.names_of(nodes)
+    here = vm_words.called(names, vm["node"])
+    with ask.reader(config) as daemon:
+        try:
+            planned = daemon.request("plan", {"lose": [vm["node"]]})
+        except RequestRefused as error:  # the ledger is not open
+            yield error.why
+            return
+        asked = daemon.request("vms", {"names": [vm["name"]], "explain": True})
+    for each in planned["placements"]:
+        if each["vm"] == vm["name"]:
+            because = why_past.rule(each["reason"], each["joined"])
+            yield f"without {here}, it would start on {vm_words.called(names, each['to'])}: {because}"
+    for each in planned["owed"]:
+        if each["vm"] == vm["name"]:
+            yield f"without {here}, it would start nowhere: {vm_words.refusals(each['refusals'])}"
+    if not planned["quorate"]:
+        yield f"but without {here} there would be no quorum, and nothing would start"
+    candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
+    for node in nodes:
+        if node["id"] != vm["node"]:
+            yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
+    if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
+        yield f"it stays while it runs; `{commands.about_vm('migrate', vm['name'])}` moves it"
+
+
+def _takes(candidate: Frame) -> str:
+    if not candidate["obstacle"]:
+        return f"can take it: {vm_words.memory(candidate['free_mib'])} are free"
+    if candidate["obstacle"] == Obstacle.MEMORY.value:
+        return f"can take it as soon as {candidate['missing_mib']} MiB more are free there"
+    return f"cannot take it: {explained([(candidate['obstacle'], candidate['subject'], 0)])}"
+
+
+def _carries(node: Frame) -> str:
+    carrier = node["carrier"]
+    if carrier is None:
+        return "gets no VMs: it has no hypervisor"
+    return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.word(render.CLOSED, carrier['why'])}"
+
+
+def _confirm(name: str, node: int) -> str:
+    return f"if you are certain that {name} is off, `corolistener fence --confirm {node}` is the proof"
+
+
+def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    asked = ask.meant(args.name, [(each["id"], each["name"]) for each in facts.nodes])
+    node, name = next(each for each in facts.nodes if each["id"] == asked), vm_words.names_of(facts.nodes)[asked]
     if missing := _missing(node):
         yield f"{name} {missing}"
+        yield from _proof(node, name) if facts.cluster["quorate"] else [render.NO_QUORUM]
         return
-    if asked == status["master"]:
+    if asked == facts.cluster["master"]:
         yield f"{name} is master"
     else:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
-    if carrier is None or carrier["takes"]:
-        yield f"{name} gets VMs" if carrier is not None else f"{name} gets no VMs: it has no hypervisor"
-    else:
-        yield f"{name} gets no VMs: {render.word(render.CLOSED, carrier['why'])}"
-    for need in (carrier or {}).get("lacks") or ():
+    yield f"{name} {_carries(node)}"
+    carrier = node["carrier"] or {}
+    if maintenance := carrier.get("maintenance"):
+        by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
+        yield f"{by}`corolistener maintenance {asked} off` ends it"
+    for need in carrier.get("lacks") or ():
         yield f"VMs that need {need} do not start there, because it is missing"
+    yield from why_past.last_reset(args.config, args.at, asked)
+
+
+def _proof(node: Frame, name: str) -> Iterator[str]:
+    if node["proof"]:
+        yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
+    elif owed := node["owed"]:
+        agent = f"; its fence agent failed: {owed['agent_said']}" if owed["agent_said"] else ""
+        yield f"it has {vm_words.count(owed['vms'])}, and nothing proves yet that it runs nothing{agent}"
+        yield _confirm(name, node["id"])

@@ -3,9 +3,11 @@
 The severity of a line, docs/log.md and the manual page corolistener-log(7) all come from here (daemon/log_pages)."""
 
 from corolistener.daemon.catalogue_entry import CRITICAL, ERROR, INFO, WARNING, Entry
+from corolistener.daemon.catalogue_history import HISTORY
 from corolistener.daemon.catalogue_vms import VMS
 
 CATALOGUE: dict[str, Entry] = {
+    **HISTORY,
     **VMS,
     "absent": Entry(
         WARNING,

@@ -1,14 +1,31 @@
-"""Connects the log with the store: every log entry of the daemon is also an event of its history."""
+"""Connects the log and the core with the store: every log entry of the daemon is also an event of its history."""
 
-from corolistener.daemon.clock import boot_id
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.daemon.chronicle import Chronicle, Frame
+from corolistener.daemon.clock import boot_id, now
+from corolistener.daemon.last_words import LastWords
 from corolistener.daemon.notes import Log
 from corolistener.daemon.settings import Settings
-from corolistener.effects.store.record import Limits
+from corolistener.effects.store.record import Limits, Moment, Record
 from corolistener.effects.store.recorder import Origin, Recorder
+from corolistener.engine.journal import Entry
+from corolistener.engine.pump import Pump
 from corolistener.ids import NodeId
 
 CLOSE_S = 1.0
-"""How long the end of the daemon may wait for the store. It is short, because a restart must not take restart_ms."""
+"""How long the end of the daemon may wait for the disk. It is short, because a restart must not take restart_ms."""
+AFTER_S = 0.1
+"""How long after a step the chronicle begins to work. By then, a new master has the cloud IP."""
+REST = 20
+"""After each piece of work, the chronicle rests this many times as long. So it takes at most 5 % of the event loop."""
+INTAKE = "events"
+"""Name of the file in the run directory (effects/store/intake)."""
 
 
 class History:
@@ -16,15 +33,60 @@ class History:
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
         place, limits = settings.events(), Limits(settings.store.retention_days, settings.store.retention_events)
-        self._recorder = Recorder(place, limits, Origin(me, boot_id()), log.say) if place is not None else None
-        if self._recorder is not None:
-            log.keep = self._recorder.add
+        intake, boot = Path(settings.paths.run, INTAKE), boot_id()
+        self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
+        self._log, self._words = log, LastWords(settings.paths.state, boot, log)
+        log.keep = self._keep
 
     def start(self) -> None:
+        self._words.tell()
         if self._recorder is not None:
             self._recorder.start()
 
+    async def follow(self, pump: Pump, status: Callable[[], Frame]) -> None:
+        """Write the chronicle of this pump's core, until cancelled. `status` returns the answer to the request `status`."""
+        chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
+
+        def stepped(step: Entry) -> None:
+            if any(isinstance(action, FeedWatchdog) and action.until is not None for action in step.actions):
+                self._words.safe()
+            try:
+                if self._recorder is not None and chronicle.stepped(step):
+                    news.set()
+            except Exception as error:  # noqa: BLE001 - in the pump, an error of the history would end all decisions
+                self._log.say("bug", action="chronicle", why=repr(error))
+
+        try:
+            with pump.journal.followed(stepped):
+                while True:
+                    await news.wait()
+                    await asyncio.sleep(AFTER_S)
+                    news.clear()
+                    await _gently(chronicle.survey())
+        finally:
+            chronicle.flush()
+
     def close(self) -> None:
         """Write what waits. Blocks for at most CLOSE_S."""
+        end = time.monotonic() + CLOSE_S
         if self._recorder is not None:
             self._recorder.close(CLOSE_S)
+        self._words.close(max(0.0, end - time.monotonic()))
+
+    def _keep(self, record: Record) -> None:
+        self._words.heard(record)
+        if self._recorder is not None:
+            self._recorder.add(record)
+
+    def _write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
+        moment = Moment(time.time() - (now() - instant) / 1000, instant, ring)
+        self._log.write(code, tuple((name, str(value)) for name, value in fields.items()), moment)
+
+
+async def _gently(pieces: Iterator[None]) -> None:
+    """Do the pieces of some work, and rest after each."""
+    done = False
+    while not done:
+        began = time.thread_time()
+        done = bool(next(pieces, True))
+        await asyncio.sleep((time.thread_time() - began) * REST)

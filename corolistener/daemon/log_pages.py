@@ -9,6 +9,7 @@ from pathlib import Path
 from corolistener.daemon.catalogue import CATALOGUE
 
 QUOTES = "The log is in UTF-8. Facts that are not one plain ASCII word are quoted as in JSON, control characters as codes."
+DETAILS = "Entries with the severity debug are not in the log. `corolistener events --details` shows them."
 
 
 def page() -> str:
@@ -27,6 +28,7 @@ def _markdown() -> Iterator[str]:
     yield "A line has a time, a severity, a code and facts. Made by `python -m corolistener.daemon.log_pages`."
     yield ""
     yield QUOTES
+    yield DETAILS
     yield ""
     yield "| code | severity | meaning | what to do |"
     yield "|---|---|---|---|"
@@ -41,6 +43,7 @@ def _roff() -> Iterator[str]:
     yield ".SH DESCRIPTION"
     yield "A line has a time, a severity, a code and facts. Codes do not change between versions."
     yield escaped(QUOTES)
+    yield escaped(DETAILS)
     yield ".SH CODES"
     for code, entry in sorted(CATALOGUE.items()):
         yield ".TP"

@@ -28,7 +28,7 @@ from corolistener.daemon.notes import Log
 from corolistener.daemon.operators import Operators
 from corolistener.daemon.sdnotify import Notifier, take_kept
 from corolistener.daemon.settings import Settings
-from corolistener.effects import places
+from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
 from corolistener.effects.keys import AUTHKEY, load_keys
@@ -70,6 +70,8 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     if here is None:
         return 0
     me, cluster, corrected = here
+    owned = contextlib.ExitStack()
+    owned.enter_context(state_lock.owning(settings.paths.state))
     log = Log(settings.log)
     history = History(settings, me, log)
     try:
@@ -90,6 +92,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     finally:
         history.close()
         log.close()
+        owned.close()
 
 
 def _say_started(settings: Settings, me: NodeId, cluster: Cluster, log: Log) -> None:
@@ -127,6 +130,7 @@ async def _live(
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
     endless = {
+        "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(notifier, node),
         "telling": behind.tell(node),
         "surveying": _survey(node),

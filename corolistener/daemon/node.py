@@ -367,7 +367,7 @@ class Node:
     def save_journal(self, why: str, secrets: bool = False) -> str:
         """Write the journal into the state directory, without passwords unless `secrets`. Returns its path, or the reason why
         it could not be written."""
-        path = Path(self.settings.paths.state, f"journal-{why}-{time.strftime('%Y%m%dT%H%M%S')}")
+        path = Path(self.settings.paths.state, f"journal-{why}-{time.strftime('%Y%m%dT%H%M%S')}{'-secrets' * secrets}")
         try:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:

@@ -23,6 +23,7 @@ from typing import NamedTuple
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.log_codes import Note
 from corolistener.daemon.catalogue import CATALOGUE, severity_of
+from corolistener.daemon.catalogue_history import HISTORY
 from corolistener.daemon.clock import now
 from corolistener.daemon.log_line import fields_of_nodes, line_of, nodes_in
 from corolistener.effects import places, trust
@@ -30,7 +31,7 @@ from corolistener.effects.store.record import Moment, Record
 
 MOST_WAITING = 10_000
 STDERR = 2
-PRIORITIES = {logging.INFO: 6, logging.WARNING: 4, logging.ERROR: 3, logging.CRITICAL: 2}
+PRIORITIES = {logging.DEBUG: 7, logging.INFO: 6, logging.WARNING: 4, logging.ERROR: 3, logging.CRITICAL: 2}
 """The journal's priority for each severity (sd-daemon(3))."""
 
 
@@ -84,12 +85,13 @@ def journal_reads(descriptor: int) -> bool:
 class Log:
     """The daemon's log: a file, reopened on demand, and standard error for the journal. `stamp` is the moment of the event
     being handled; None means now. `nodes` returns the nodes whose names the journal shows. `keep` gets every line for the
-    store."""
+    store. `shows` returns whether a line with this code and severity goes to the file and the journal."""
 
     def __init__(self, path: str) -> None:
         """Open `path`. If that fails, log the reason, and use only standard error."""
         self.stamp: Moment | None = None
         self.keep: Callable[[Record], None] = lambda record: None
+        self.shows: Callable[[str, int], bool] = lambda code, severity: severity > logging.DEBUG
         self.nodes: Callable[[], Iterable[NodeEntry]] = tuple
         self.path = path
         self._logger = logging.Logger("corolistener", logging.INFO)
@@ -119,18 +121,21 @@ class Log:
             self.say("log", path=path, why=problem)
 
     def note(self, note: Note) -> None:
-        self._write(_Line(note.code.value, note.fields))
+        self.write(note.code.value, note.fields)
 
     def say(self, code: str, **fields: object) -> None:
         """Log a line that does not come from the core. `code` is a code of the catalogue."""
-        self._write(_Line(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items())))
+        self.write(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()))
 
-    def _write(self, line: _Line) -> None:
-        record = self._logger.makeRecord("corolistener", severity_of(line.code), "", 0, line, (), None)
-        moment = self.stamp or Moment(time.time(), now())
-        record.created = moment.wall
-        self._logger.handle(record)
-        self.keep(Record(moment, record.levelname, line.code, line.fields, nodes_in(line.code, line.fields)))
+    def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
+        """Log a line. The store gets it first, so that a kill cannot leave a line in the file that the store never has."""
+        severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
+        if severity > logging.DEBUG or code in HISTORY:
+            self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))
+        if self.shows(code, severity):
+            record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(code, fields), (), None)
+            record.created = moment.wall
+            self._logger.handle(record)
 
     def reopen(self) -> None:
         """Open the log file again after logrotate has moved it. Blocks, so call it in a thread."""

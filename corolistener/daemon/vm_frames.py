@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from dataclasses import asdict
 from typing import Any
 
 from corolistener.core.model.rows import Placed
@@ -20,6 +21,7 @@ from corolistener.core.protocol.requests import (
     StopOrder,
 )
 from corolistener.core.state import State
+from corolistener.core.status.candidates import candidates_of
 from corolistener.core.status.vms import IN_DOUBT, CarrierStatus, Selection, VmStatus, carriers_of, counts_of, undecided, vms_of
 from corolistener.daemon.asked import shown
 from corolistener.errors import RequestRefused
@@ -167,7 +169,9 @@ def vms_frame(s: State, args: Frame, unmanaged: Iterable[tuple[str, str]]) -> Fr
     first = names is None and not after
     states, owed = counts_of(s) if most == 0 else ({}, {})
     called = {entry.id: entry.name for entry in s.in_force.nodes}
+    explained = yes_in(args, "explain", False) and len(vms) == 1
     return {
+        **({"candidates": [asdict(each) for each in candidates_of(s, vms[0].placed.vm.name)]} if explained else {}),
         "vms": [_vm(each, called.get(each.placed.node, "")) for each in vms],
         "more": vms[-1].placed.vm.name if more and vms else None,
         "states": dict(states),

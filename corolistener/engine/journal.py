@@ -4,7 +4,8 @@ A journal consists of segments. Each begins with the core's state and holds the 
 the journal has at least `most` steps. A saved journal is a text file: a header, the state, then one line per event.
 """
 
-from collections.abc import Iterator
+import contextlib
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, fields, is_dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, TypeGuard, cast, get_args
@@ -65,10 +66,24 @@ class Journal:
         self.most = most
         self.older: Segment | None = None
         self.newer = Segment(snapshot(core.state))
+        self._follower: Callable[[Entry], None] | None = None
+
+    @contextlib.contextmanager
+    def followed(self, follower: Callable[[Entry], None]) -> Iterator[None]:
+        """Call `follower` with the steps of the newer segment, then after each step. It must be quick and must not raise."""
+        for entry in self.newer.entries:
+            follower(entry)
+        self._follower = follower
+        try:
+            yield
+        finally:
+            self._follower = None
 
     def keep(self, core: Core, now: Instant, event: Event, actions: list[Action]) -> None:
         """Store one step. Call this after the step."""
         self.newer.entries.append(Entry(now, event, tuple(actions)))
+        if self._follower is not None:
+            self._follower(self.newer.entries[-1])
         if len(self.newer.entries) >= self.most:
             self.older, self.newer = self.newer, Segment(snapshot(core.state))
 

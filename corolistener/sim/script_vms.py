@@ -41,6 +41,7 @@ from corolistener.sim.world import World
 
 LATE_MS = 1000
 HIDDEN_OF_VMS = {
+    NoteCode.VM_CHOSEN,
     NoteCode.VM_STARTED,
     NoteCode.VM_RESUMED,
     NoteCode.VM_SUSPENDED,

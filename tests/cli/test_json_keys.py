@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from daemon.chronicled import Chronicled
 from daemon.simulated import simulated
 
 from corolistener.cli import json_page
@@ -102,6 +103,12 @@ def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, ro
     for name, file in (("replay", journal), ("simulate", root / "story")):
         found |= seen(name, [json.loads(line) for line in typed(name, str(file), "--json").out.splitlines()])
     found |= seen("events", [json.loads(line) for line in typed("events", "--json").out.splitlines()])
+    Chronicled(store, *CLUSTER).play("kill n3", "advance 20s")
+    (incident,) = json.loads(typed("incident", "list", "--json").out)["incidents"]
+    found |= asked(typed, ("incident list", "incident last", f"incident show {incident['id']}"))
+    (root / "journal-asked-20260131T173000").touch()
+    (root / "state.toml").write_text(f'[paths]\nstate = "{root}"\n')
+    found |= asked(typed, (f"journal list --config {root}/state.toml",))
     with simulated(str(root / "run"), *CLUSTER, me=2) as scene:
         scene.operators.unmanaged = lambda: [("printer", "it is not marked")]
         for faults in (LINK, REPAIR, FAULTS, LOSS, PROOF):

@@ -50,16 +50,31 @@ def test_a_vm_stays_or_goes_for_a_reason(typed: Type, scene: Scene) -> None:
     assert said(typed, "vm", "db") == [
         "db is running on n3",
         "without n3, it would start on n1: the most memory is left there",
+        "  n1 can take it: 16 GiB are free",
+        "  n2 can take it: 16 GiB are free",
+        "it stays while it runs; `corolistener vm migrate db` moves it",
         "`corolistener vm show db` shows what it needs; `corolistener events --vm=db` shows its history",
     ]
     scene.play("vm create big memory=10G on n1", "vm create huge memory=10G on n2", "settle")
     assert said(typed, "vm", "db")[1] == "without n3, it would start nowhere: not enough memory (2 nodes)"
+    assert said(typed, "vm", "db")[2] == "  n1 can take it as soon as 2048 MiB more are free there"
     assert "no managed VM is named 'd'" in typed("why", "vm", "d").err
 
 
 def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
     assert said(typed, "node", "n2") == ["n2 could be master", "n2 gets VMs"]
     scene.play("order n1 excuse n2", "advance 2s")
-    assert said(typed, "node", "2") == ["n2 could be master", "n2 gets no VMs: in maintenance"]
+    assert said(typed, "node", "2")[:2] == ["n2 could be master", "n2 gets no VMs: in maintenance"]
     scene.play("daemon-kill n3", "advance 2s")
     assert said(typed, "node", "n3") == ["n3 is in corosync's ring, but its corolistener does not run"]
+
+
+def test_there_is_an_answer_without_a_proof_and_without_a_quorum(typed: Type, scene: Scene) -> None:
+    scene.play("agent n3 fails", "kill n3", "advance 15s")
+    confirm = "if you are certain that n3 is off, `corolistener fence --confirm 3` is the proof"
+    assert confirm in said(typed, "vm", "db")
+    assert confirm in said(typed, "node", "n3")
+    scene.play("fence --confirm n3 at n1", "advance 15s")
+    assert said(typed, "node", "n3")[1] == "it runs nothing: an operator says so"
+    scene.play("kill n2", "advance 20s")
+    assert said(typed, "vm", "db")[1] == render.NO_QUORUM

@@ -8,11 +8,15 @@ import pytest
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.reader import Wanted
 from corolistener.effects.store.record import Limits
-from corolistener.effects.store.sharing import MOST, answer, question, received
+from corolistener.effects.store.sharing import MOST, Newest, answer, encoded, received
 from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
 
 from .test_store import row
+
+
+def question(wanted: Wanted) -> bytes:
+    return encoded(Newest(wanted))
 
 
 def test_the_newest_events_are_sent_as_far_as_they_fit(tmp_path: Path) -> None:
@@ -37,3 +41,9 @@ def test_bad_bytes_raise_only_a_peer_error(tmp_path: Path, wrong: bytes) -> None
         received(wrong)
     with pytest.raises(PeerError):
         answer(str(tmp_path / "store.db"), wrong)
+
+
+def test_bytes_that_are_not_text_do_not_keep_a_node_from_answering(tmp_path: Path) -> None:
+    place = str(tmp_path / "store.db")
+    Database(place, Limits(36_500, 1000)).add([row(1, fields={"why": "B\udcfcro"})])
+    assert received(answer(place, question(Wanted()))).events[0]["fields"] == {"why": "B\\udcfcro"}

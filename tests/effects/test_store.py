@@ -1,6 +1,7 @@
 """The store of events, with real files, a real PostgreSQL, full disks and killed writers."""
 
 import contextlib
+import json
 import os
 import sqlite3
 import stat
@@ -13,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from alembic import command
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 from alembic.script import ScriptDirectory
@@ -21,10 +23,11 @@ from sqlalchemy import create_engine
 from corolistener.core.model.view import RingId
 from corolistener.effects.store import recorder
 from corolistener.effects.store.database import Database
+from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.reader import Reader, Row, Wanted
 from corolistener.effects.store.record import HEAD, Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
-from corolistener.effects.store.schema import METADATA
+from corolistener.effects.store.schema import EVENT, METADATA
 from corolistener.effects.store.upgrade import configuration, upgrade
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
@@ -118,14 +121,14 @@ def test_filters_and_pages(place: str) -> None:
     database.add([row(1, vm="web", nodes=",2,3,"), row(2, node=2), row(3, code="view"), row(4, nodes=",12,")])
     assert numbers(place, Wanted(node=2)) == [1, 2]
     assert numbers(place, Wanted(vm="web")) == [1]
-    assert numbers(place, Wanted(code="view")) == [3]
+    assert numbers(place, Wanted(codes=("view",))) == [3]
     assert numbers(place, Wanted(datetime.fromtimestamp(2, UTC), datetime.fromtimestamp(4, UTC))) == [2, 3]
     database.close()
     with contextlib.closing(Reader(place)) as reader:
         first = reader.listed(Wanted(), None, 3)
         assert [each["number"] for each in reader.listed(Wanted(), first[-1], 3)] == [4]
         assert [each["number"] for each in reader.newest(Wanted(), 2)] == [3, 4]
-        assert [each["number"] for each in reader.arrived(Wanted(code="role"), first[1]["id"])] == [4]
+        assert [each["number"] for each in reader.arrived(Wanted(codes=("role",)), first[1]["id"])] == [4]
 
 
 def test_what_is_too_old_or_too_much_is_deleted(place: str) -> None:
@@ -154,6 +157,89 @@ def test_the_migrations_lead_to_the_tables_of_a_new_store(place: str) -> None:
     assert ScriptDirectory.from_config(configuration()).get_heads() == [HEAD]
     Database(place, LIMITS).add([row(1)])
     assert numbers(place) == [1]
+
+
+def sql(place: str, query: str) -> list[tuple[object, ...]]:
+    engine = create_engine(place if "://" in place else f"sqlite:///{place}")
+    with engine.begin() as connection:
+        found = [tuple(each) for each in connection.exec_driver_sql(query)]
+    engine.dispose()
+    return found
+
+
+def test_a_store_with_the_first_schema_and_100_000_events_is_upgraded(place: str) -> None:
+    engine, config = create_engine(place if "://" in place else f"sqlite:///{place}"), configuration()
+    old = [row(n, code="vm-placed", vm="web", fields={"node": str(n), "generation": str(n)}) for n in range(1, 99)]
+    old += [row(99, code="vm-forgotten", vm="web"), row(100, code="config-committed", fields={"version": "7", "sha": "ab"})]
+    with engine.begin() as connection:
+        config.attributes["connection"] = connection
+        command.upgrade(config, "0001")
+        connection.execute(EVENT.insert(), old)
+        connection.exec_driver_sql(
+            "WITH RECURSIVE c(n) AS (SELECT 101 UNION ALL SELECT n + 1 FROM c WHERE n < 100000)"
+            " INSERT INTO event (process, number, time, boot, boot_ms, node, severity, code, fields)"
+            " SELECT process, n, time, boot, n, node, severity, 'role', fields FROM c, event WHERE number = 100"
+        )
+    engine.dispose()
+    Path(place).chmod(0o600) if "://" not in place else None
+    with pytest.raises(ConfigError, match="the daemon upgrades it"):
+        Reader(place)
+    with contextlib.closing(Database(place, Limits(36_500, 200_000))) as database:
+        database.add([row(100_001)])
+    assert sql(place, "SELECT count(DISTINCT number), max(number) FROM event") == [(100_001, 100_001)]
+    assert sql(place, "SELECT node, generation FROM placement WHERE until > since ORDER BY id") == [
+        (n, n) for n in range(1, 99)
+    ]
+    assert sql(place, "SELECT version, sha256, until FROM configuration") == [(7, "ab", None)]
+
+
+def vm_state(number: int, state: str, node: int, why: str = "") -> dict[str, object]:
+    answer = {"state": state, "node": node, "generation": node, "owed": bool(why), "why": why}
+    return row(number, code="vm-state", severity="DEBUG", vm="web", fields={"answer": json.dumps(answer)})
+
+
+def test_periods_follow_from_the_events_once(place: str) -> None:
+    cluster = {"quorate": True, "master": 1, "version": 3, "sha256": "ab"}
+    events = [
+        row(1, code="cluster-state", fields={"answer": json.dumps(cluster), "epoch": "8.0"}),
+        *(vm_state(2, "running", 1), vm_state(3, "lost", 1, "no-proof"), vm_state(4, "running", 2)),
+        row(5, code="hook-ran", fields={"hook": "h", "verb": "start", "status": "75", "ms": "20", "output": "x\0" * 9000}),
+        row(6, code="hook-ran", fields={"of": "another version"}),
+    ]
+    with contextlib.closing(Database(place, LIMITS)) as database, contextlib.ExitStack() as stack:
+        database.add(events[:3])
+        database.add(events)
+        database.add(events)
+        assert sql(place, "SELECT node, generation, until IS NULL FROM placement ORDER BY id") == [(1, 1, False), (2, 2, True)]
+        assert sql(place, "SELECT vm, why, until IS NULL FROM obligation") == [("web", "no-proof", False)]
+        assert sql(place, "SELECT verb, status, length(output), since < until FROM hook_run") == [("start", "75", 4096, True)]
+        reader = stack.enter_context(contextlib.closing(Reader(place)))
+        (past,) = reader.pasts(datetime.fromtimestamp(3.5, UTC), "web")
+        assert (past.cluster, past.alive, (past.vm or {})["state"]) == (cluster, True, "lost")
+        assert [each["number"] for each in reader.within(reader.span(read(place)[0], 4), Wanted(), 10)] == [1, 5]
+    with contextlib.closing(Database(place, Limits(36_500, 1))) as database:
+        database.add([row(7)])
+        assert sql(place, "SELECT state FROM vm") == [("running",)], "what is still true outlives its event"
+        database.add([row(8, code="stopped")])
+        assert sql(place, "SELECT count(*) FROM vm WHERE until IS NULL") == [(0,)]
+
+
+def test_the_intake_survives_half_a_line_and_is_bounded(request: pytest.FixtureRequest) -> None:
+    directory = tempfile.TemporaryDirectory(dir="/dev/shm")
+    request.addfinalizer(directory.cleanup)
+    path, events = (
+        Path(directory.name, "events"),
+        [Queued(1, "p", n, record(n, why="\0\n\udcfc" + "x" * 10**6)) for n in range(7)],
+    )
+    intake = Intake(path)
+    places = [intake.put(each) for each in events[:5]]
+    assert places[4] == NOWHERE
+    intake.erase(places[0])
+    intake.erase(places[1])
+    assert intake.put(events[5]).start == 0
+    intake.erase(slice(places[2].start + 9, places[2].stop))
+    del intake
+    assert [each for each, _ in Intake(path).left] == [events[3], events[5]]
 
 
 def test_a_newer_store_is_refused_and_not_changed(place: str) -> None:

@@ -333,7 +333,7 @@ def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:
         (["--config", "/nowhere", "status"], 78, "/nowhere: there is no such file"),
         (["--config", "/nowhere", "-l"], 78, "/nowhere: there is no such file"),
         (["--config", CONF, "status"], 78, CONF),
-        (["run"], 1, "another daemon listens there"),
+        (["run"], 1, "another daemon uses it"),
     ],
 )
 def test_misuse(seed: Cluster, words: list[str], code: int, said: str) -> None:

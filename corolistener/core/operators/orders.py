@@ -9,7 +9,8 @@ from corolistener.core.membership.facts import CorosyncGone, MasterChanged, View
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import inputs
+from corolistener.core.placement import choices, inputs
+from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import OrderAsked, Outcome, Result
@@ -193,7 +194,7 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
         raise Refusal("runs", f"{name} is on node {row.node}: `corolistener vm migrate` or `relocate` moves it")
     if why := inputs.fits(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on node {node}: {why}")
-    return replace(anew, node=node)
+    return replace(anew, node=choices.chosen(s.out, Placement(row.vm, node), "ordered"))
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
@@ -212,7 +213,7 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
             raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: it has to be destroyed there first")
     if why := inputs.fits(s, anew.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
-    return replace(anew, node=node, frozen="")
+    return replace(anew, node=choices.chosen(s.out, Placement(anew.vm, node), "ordered"), frozen="")
 
 
 def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
@@ -260,7 +261,7 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
     planned = migration.elsewhere(s, row, live)
     if planned.owed:
         raise Refusal("no-room", f"no other node takes {name}: {inputs.shown(planned.owed[0].refusals)}")
-    return migration.move(s, row, planned.placements[0].node, live)
+    return migration.move(s, row, choices.chosen(s.out, planned.placements[0], "ordered"), live)
 
 
 def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:

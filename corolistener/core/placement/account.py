@@ -81,7 +81,7 @@ class Account:
         if (known := self._refused.get(shape)) is not None:
             return None, known
         met: Counter[tuple[Obstacle, str]] = Counter()
-        checks = [(self._constraints[at].excludes, wanted, self._constraints[at].obstacle) for at, wanted in unit.wants]
+        checks = self._checks(unit)
         for at, room in enumerate(order):
             obstacle = _obstacle(checks, unit.memory_kib, room)
             if obstacle is None:
@@ -92,6 +92,14 @@ class Account:
             met[obstacle] += 1
         self._refused[shape] = _refusals(met)
         return None, self._refused[shape]
+
+    def obstacles(self, unit: Unit) -> list[tuple[Room, tuple[Obstacle, str] | None]]:
+        """Return each node, by id, with its first obstacle for this unit and the subject of that obstacle."""
+        checks = self._checks(unit)
+        return [(self._rooms[node], _obstacle(checks, unit.memory_kib, self._rooms[node])) for node in sorted(self._rooms)]
+
+    def _checks(self, unit: Unit) -> list[Check]:
+        return [(self._constraints[at].excludes, wanted, self._constraints[at].obstacle) for at, wanted in unit.wants]
 
     def _take(self, unit: Unit, room: Room) -> None:
         self._refused.clear()

@@ -82,6 +82,7 @@ class NoteCode(Enum):
     VM_RESUMED = "vm-resumed"
     VM_SUSPENDED = "vm-suspended"
     VM_STOPPED = "vm-stopped"
+    VM_CHOSEN = "vm-chosen"
     VM_PLACED = "vm-placed"
     VM_OWED = "vm-owed"
     VM_WAITS = "vms-wait"

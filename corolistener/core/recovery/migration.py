@@ -9,7 +9,7 @@ from dataclasses import replace
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Maintenance, Placed
-from corolistener.core.placement import inputs
+from corolistener.core.placement import choices, inputs
 from corolistener.core.placement.planner import Plan
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery.scope import RecoveryScope
@@ -174,7 +174,10 @@ def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: in
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
         if not inputs.immovable(s, rows[each.vm.name]):  # that ends with a report, and then the VM moves at once
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
-    return {each.vm.name: move(s, rows[each.vm.name], each.node, live=True) for each in planned.placements[:room]}
+    return {
+        each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
+        for each in planned.placements[:room]
+    }
 
 
 def due(s: RecoveryScope) -> list[Instant]:
@@ -208,7 +211,7 @@ def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
-        return replace(move(s, row, planned.placements[0].node, live=False), tried=tried)
+        return replace(move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
     s.tell(
         f"vm-{row.vm.name}",
         NoteCode.VM_NOT_MOVED,
@@ -223,7 +226,7 @@ def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
     tried, generation = (*row.tried, row.node), row.generation + 1
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
-        to = planned.placements[0].node
+        to = choices.chosen(s.out, planned.placements[0], "given-up")
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
     s.tell(

@@ -12,7 +12,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import EMPTY, Panic, Placed, Rows
-from corolistener.core.placement import inputs
+from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked
 from corolistener.core.protocol.log_codes import NoteCode
@@ -85,6 +85,7 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
         anew = replace(row, node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
         s.out.told.pop(f"vm-{placement.vm.name}", None)
+        choices.chosen(s.out, placement, "node-lost")
         s.out.note(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found
 

@@ -28,6 +28,7 @@ from sqlalchemy import (
 from sqlalchemy.exc import SQLAlchemyError
 
 from corolistener.effects import files, trust
+from corolistener.effects.store import periods
 from corolistener.effects.store.record import HEAD, Limits, check, connecting
 from corolistener.effects.store.schema import EVENT, VERSION, create
 from corolistener.errors import ConfigError, EffectError
@@ -36,6 +37,8 @@ Row = dict[str, Any]
 """Columns of EVENT by name."""
 LOCK_S = 10.0
 """How long to wait for another process that writes to the SQLite file."""
+CACHE_KIB = 256
+"""SQLite's cache. A writer needs only the last pages of each table."""
 TRIM = 1000
 """How many old events one call of `add` deletes at most. It is more than a call adds, so a store that is too large shrinks."""
 UPGRADE_LOCK = 0x434C5354
@@ -43,10 +46,11 @@ UPGRADE_LOCK = 0x434C5354
 
 
 class Database:
-    """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database."""
+    """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database. `spool`: the events only wait
+    here for another database, so no periods are kept."""
 
-    def __init__(self, place: str, limits: Limits) -> None:
-        self._limits = limits
+    def __init__(self, place: str, limits: Limits, spool: bool = False) -> None:
+        self._limits, self._spool = limits, spool
         self.remote = "://" in place
         self._url = make_url(place) if self.remote else URL.create("sqlite", database=place)
         self.place = self._url.render_as_string() if self.remote else place
@@ -64,8 +68,12 @@ class Database:
             or_(old, EVENT.c.id <= newest - self._limits.events),
         )
         with self._begin() as connection:
+            if not self._spool:
+                periods.follow(connection, rows)
             connection.execute(insert(EVENT).on_conflict_do_nothing(index_elements=["process", "number"]), rows)
-            return connection.execute(trim).rowcount
+            if deleted := connection.execute(trim).rowcount:
+                periods.trim(connection)
+            return deleted
 
     def oldest(self, most: int) -> list[Row]:
         """Return the first events, in the order of their arrival."""
@@ -142,7 +150,7 @@ def _prepare(connection: Any, _: object) -> None:
     half of a schema. With WAL and synchronous NORMAL, a commit does not wait for the disk: a kill loses nothing, and a loss of
     power the last seconds."""
     connection.isolation_level = None
-    for pragma in ("journal_mode = WAL", "synchronous = NORMAL"):
+    for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
         connection.execute(f"PRAGMA {pragma}").fetchall()
 
 

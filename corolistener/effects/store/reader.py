@@ -9,7 +9,7 @@ import json
 import os
 import sqlite3
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
@@ -34,6 +34,28 @@ class Row(TypedDict):
     number: int
 
 
+class Past(NamedTuple):
+    """What the node `observer` knew at some time, as daemon/overview describes it. `vm`: None if it did not know the VM.
+    `last`: the time of its last event before. `alive`: whether the same process wrote the next event; None without one."""
+
+    observer: int
+    last: datetime
+    alive: bool | None
+    cluster: dict[str, Any]
+    nodes: list[dict[str, Any]]
+    vm: dict[str, Any] | None
+
+
+class Span(NamedTuple):
+    """The events of one node, with ids from `first` to `last`."""
+
+    node: int
+    first: int
+    last: int
+
+
+BEFORE = 100
+"""How many log entries a span has before its start."""
 COLUMNS = tuple(Row.__annotations__)
 LOCK_S = 10.0
 """How long to wait for another process that locks the SQLite file."""
@@ -45,13 +67,15 @@ SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'"
 
 
 class Wanted(NamedTuple):
-    """A filter for events. None: all. `node`: it has written the entry, or the entry names it."""
+    """A filter for events. None: all. `node`: it has written the entry, or the entry names it. Entries with the severity
+    DEBUG need `details`, or their code in `codes`."""
 
     since: datetime | None = None
     until: datetime | None = None
     vm: str | None = None
     node: int | None = None
-    code: str | None = None
+    codes: tuple[str, ...] = ()
+    details: bool = False
 
     def conditions(self) -> Iterator[tuple[str, tuple[Any, ...]]]:
         """Yield SQL conditions with their parameters."""
@@ -63,8 +87,10 @@ class Wanted(NamedTuple):
             yield "vm = ?", (storable(self.vm),)
         if self.node is not None:
             yield "(node = ? OR nodes LIKE ?)", (self.node, f"%,{self.node},%")
-        if self.code is not None:
-            yield "code = ?", (self.code,)
+        if self.codes:
+            yield f"code IN ({', '.join('?' * len(self.codes))})", self.codes
+        elif not self.details:
+            yield "severity <> 'DEBUG'", ()
 
 
 class Reader:
@@ -106,6 +132,40 @@ class Reader:
     def arrived(self, wanted: Wanted, after: int) -> list[Row]:
         """Return the events with a higher id, in the order of their arrival."""
         return self._events([("id > ?", (after,)), *wanted.conditions()], "id")
+
+    def span(self, start: Row, ms: int | None) -> Span:
+        """Return the events of a node from shortly before this event until `ms` milliseconds after it, or until now."""
+        own = ("node = ?", (start["node"],))
+        before = self._events([own, ("id < ?", (start["id"],)), *Wanted().conditions()], f"id DESC LIMIT {BEFORE}")
+        after = []
+        if ms is not None:
+            limits = (start["boot"], start["boot_ms"] + ms, start["time"] + timedelta(milliseconds=ms))
+            late = ("CASE WHEN boot = ? THEN boot_ms > ? ELSE time > ? END", limits)
+            after = self._events([own, ("id > ?", (start["id"],)), late], "id LIMIT 1")
+        return Span(start["node"], (before or [start])[-1]["id"], after[0]["id"] - 1 if after else self.last())
+
+    def within(self, span: Span, wanted: Wanted, most: int) -> list[Row]:
+        """Return the first events of a span, in the order of their arrival."""
+        return self._events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.conditions()], f"id LIMIT {most}")
+
+    def pasts(self, time: datetime, vm: str | None) -> list[Past]:
+        """Return what the nodes knew at this time. Those whose daemon did not run are missing."""
+
+        def answers(table: str, condition: str = "true", *values: object) -> list[tuple[int, Any]]:
+            sql = f"SELECT observer, answer FROM {table} WHERE since <= ? AND (until IS NULL OR until > ?) AND {condition}"
+            return [
+                (node, each if self._remote else json.loads(each)) for node, each in self._query(sql, (time, time, *values))
+            ]
+
+        found, nodes, vms = [], answers("node"), dict(answers("vm", "vm = ?", storable(vm)) if vm is not None else ())
+        for observer, cluster in answers("mastership"):
+            before = self._events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
+            after = self._events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
+            if before:  # else the time is before the oldest event, and some periods are deleted
+                alive = after[0]["process"] == before[0]["process"] if after else None
+                known = [answer for node, answer in nodes if node == observer]
+                found.append(Past(observer, before[0]["time"], alive, cluster, known, vms.get(observer)))
+        return found
 
     def close(self) -> None:
         self._connection.close()

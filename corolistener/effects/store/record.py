@@ -7,8 +7,11 @@ from urllib.parse import parse_qs, urlsplit
 from corolistener.core.model.view import NO_RING, RingId
 from corolistener.errors import ConfigError
 
-HEAD = "0001"
+HEAD = "0002"
 """The newest version of the schema in `migrations`. Later versions are greater as text."""
+CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
+LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
+"""Codes of the events that programs read. daemon/catalogue_history explains them."""
 POSTGRESQL: dict[str, str | int] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,
@@ -58,6 +61,11 @@ class Limits(NamedTuple):
 
     days: int
     events: int
+
+
+def epoch_of(text: str) -> tuple[int, ...]:
+    """Return an epoch or the id of an incident, such as `12.0`, as numbers that can be compared. Raises ValueError."""
+    return tuple(map(int, text.split(".")))
 
 
 def storable(text: str) -> str:

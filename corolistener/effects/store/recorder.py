@@ -3,8 +3,11 @@
 One thread writes every event to the local SQLite file. With a PostgreSQL database, a second thread moves them there: it stores
 them, and then deletes them from the file. If it is killed between the two, it stores them again, and the database ignores
 events that it has. So each event arrives once, and those of a node in their order.
+
+Until an event is in the file, it is also in the intake, where the next process finds it after a kill.
 """
 
+import errno
 import gc
 import itertools
 import queue
@@ -15,8 +18,11 @@ from collections.abc import Callable
 from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from corolistener.effects import files
+from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.record import Limits, Place, Record, storable
 
 if TYPE_CHECKING:
@@ -43,27 +49,42 @@ class Origin(NamedTuple):
 
 
 class Recorder:
-    """Takes events from the start to the end of a daemon. Any thread may call `add`, also before `start`. It never waits."""
+    """Takes events from the start to the end of a daemon. Any thread may call `add`, also before `start`. It never waits for
+    a disk. `intake`: the path of the file for effects/store/intake, if one is wanted."""
 
-    def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say) -> None:
+    def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say, intake: Path | None = None) -> None:
         self._place, self._limits, self._origin, self._say = place, limits, origin, say
         self._process, self._numbers = secrets.token_hex(8), itertools.count(1)
-        self._waiting: queue.SimpleQueue[Record | None] = queue.SimpleQueue()
-        self._taken: list[Record | None] = []
+        self._waiting: queue.SimpleQueue[tuple[Queued, slice] | None] = queue.SimpleQueue()
+        self._taken: list[tuple[Queued, slice] | None] = []
+        self._born_ns, self._adding = time.monotonic_ns(), threading.Lock()
         self._refused = itertools.count()
         self._deleted = 0
         self._closing, self._arrived = threading.Event(), threading.Event()
         self._writer = threading.Thread(target=self._write, name="store", daemon=True)
         self._mover = threading.Thread(target=self._move, name="store-remote", daemon=True)
+        self._intake: Intake | None = None
+        self._unprotected = ""
+        if intake is not None:
+            try:
+                self._intake = Intake(intake)
+            except OSError as error:
+                self._unprotected = files.words(error, intake) if error.errno != errno.EINVAL else ""
+        while self._intake is not None and self._intake.left:
+            self._waiting.put(self._intake.left.pop(0))
 
     def add(self, record: Record) -> None:
         """Queue an event. If MOST events wait, it is lost, and a later entry says how many were."""
         if self._waiting.qsize() < MOST:
-            self._waiting.put(record)
+            with self._adding:  # the numbers must be in the order of the queue
+                event = Queued(self._born_ns, self._process, next(self._numbers), record)
+                self._waiting.put((event, self._intake.put(event) if self._intake is not None else NOWHERE))
         else:
-            next(self._refused)  # counts without a lock, for which the event loop might have to wait
+            next(self._refused)
 
     def start(self) -> None:
+        if self._unprotected:
+            self._say("events-unprotected", why=self._unprotected)
         self._writer.start()
 
     def close(self, limit_s: float) -> None:
@@ -75,7 +96,7 @@ class Recorder:
         self._waiting.put(None)  # wakes the thread
         self._writer.join(limit_s)
         if (left := len(self._taken) + self._waiting.qsize() - 1) > 0:  # the None is no event
-            self._say("events-lost", events=left, why="the daemon ends")
+            self._say("events-lost", events=left, why="the daemon ends; after a restart, the next one may still store them")
         self._arrived.set()
         if self._mover.ident is not None:
             self._mover.join(max(0.0, end - time.monotonic()))
@@ -83,14 +104,17 @@ class Recorder:
     # The thread of the local file
 
     def _write(self) -> None:
-        local, told = _Attempts(self._place.local, self._limits, self._say), 0
+        local, told = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote)), 0
         while not (self._closing.is_set() and self._waiting.empty()):
             self._take()
-            rows = [self._row(record) for record in self._taken if record is not None]
+            rows = [self._row(each[0]) for each in self._taken if each is not None]
             while rows and not local.succeed(partial(self._store, rows)):
                 if self._closing.is_set():
                     return
                 self._closing.wait(AGAIN_S)
+            for each in self._taken:
+                if each is not None and self._intake is not None:
+                    self._intake.erase(each[1])
             self._taken = []
             if lost := next(self._refused) - told:
                 self._say("events-lost", events=lost, why=f"{MOST} events waited for the disk")
@@ -106,11 +130,12 @@ class Recorder:
         while len(self._taken) < BATCH and not self._waiting.empty():
             self._taken.append(self._waiting.get())
 
-    def _row(self, record: Record) -> "Row":
+    def _row(self, event: Queued) -> "Row":
+        record = event.record
         vm = next((value for name, value in record.fields if name == "vm"), "")
         return {
-            "process": self._process,
-            "number": next(self._numbers),
+            "process": event.process,
+            "number": event.number,
             "time": datetime.fromtimestamp(record.moment.wall, UTC),
             "boot": self._origin.boot,
             "boot_ms": record.moment.boot_ms,
@@ -155,15 +180,15 @@ class Recorder:
 class _Attempts:
     """Uses one database. Reports when this begins to fail, and when it succeeds again."""
 
-    def __init__(self, place: str, limits: Limits, say: Say) -> None:
-        self._place, self._limits, self._say = place, limits, say
+    def __init__(self, place: str, limits: Limits, say: Say, spool: bool = False) -> None:
+        self._place, self._limits, self._say, self._spool = place, limits, say, spool
         self._database: Database | None = None
         self._why = ""
 
     def succeed(self, work: "Callable[[Database], None]") -> bool:
         try:
             if self._database is None:
-                self._database = _imported()(self._place, self._limits)
+                self._database = _imported()(self._place, self._limits, self._spool)
             work(self._database)
         except Exception as error:  # noqa: BLE001 - whatever it is: the thread must go on, and the log must say it
             if str(error) != self._why:

@@ -8,6 +8,7 @@ from typing import Any
 from sqlalchemy import (
     JSON,
     BigInteger,
+    Boolean,
     Column,
     Connection,
     DateTime,
@@ -60,11 +61,40 @@ EVENT = Table(
     Column("nodes", Text),
     UniqueConstraint("process", "number", name="event_once"),
     Index("event_time", "time"),
+    Index("event_code", "code", "id"),
     sqlite_autoincrement=True,
 )
 """One row for each log entry. `process` and `number` name it: the daemon's process, and the position among its entries. So an
 entry that is sent twice is stored once. `id` grows in the order of arrival, `boot_ms` is the time since `boot`. For filters,
 `vm` and `nodes` repeat names from `fields`; `nodes` has the form `,1,3,`."""
+
+
+def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
+    """Return a table whose rows the node `observer` knew to be true from `since` to `until`, by its own clock. `until` is NULL
+    while the row is true. An observer has at most one such row for each `key`."""
+    return Table(
+        name,
+        METADATA,
+        Column("id", BigInteger().with_variant(Integer(), "sqlite"), primary_key=True),
+        Column("observer", BigInteger, nullable=False),
+        Column("since", Utc, nullable=False),
+        Column("until", Utc),
+        *(Column(column, kind) for column, kind in columns.items()),
+        Index(f"{name}_until", "until", "observer", *key),
+    )
+
+
+MASTERSHIP = _periods("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
+NODE = _periods("node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON)
+VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
+"""In these three tables, `answer` has all facts that `why` needs (daemon/overview)."""
+PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
+OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
+"""VMs that should run and that no node is starting."""
+CONFIGURATION = _periods("configuration", (), version=BigInteger, sha256=Text)
+"""The corosync.conf in force. Rows from the first schema have only 8 digits of the checksum."""
+HOOK_RUN = _periods("hook_run", (), hook=Text, verb=Text, status=Text, output=Text)
+PERIODS = (MASTERSHIP, NODE, VM, PLACEMENT, OBLIGATION, CONFIGURATION, HOOK_RUN)
 VERSION = Table(
     "alembic_version",
     METADATA,

@@ -1,60 +1,113 @@
-"""Events for another node of the cluster, and from it. They travel in the answers of `config pull` (wire/pull)."""
+"""Questions to a store, and their answers. They are the same for this node's store and for that of another node, to which they
+travel with `config pull` (wire/pull). A store can have the events of several nodes."""
 
 import zlib
 from contextlib import closing
+from datetime import datetime
 
 import msgspec
 
-from corolistener.effects.store.reader import Reader, Row, Wanted
+from corolistener.effects.store.reader import Past, Reader, Row, Wanted
+from corolistener.effects.store.record import CLUSTER_STATE, LOSS, epoch_of, storable
 from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
 
 MOST = 2000
 """How many events a node sends at most."""
+OTHERS_MOST = 500
+"""How many events of an incident a node sends besides those with the wanted codes."""
 TEXT_MOST = 16 * 1024 * 1024
 """Maximum size in bytes of the events after decompression."""
 
-_wanted = msgspec.msgpack.Decoder(Wanted)
+
+class Newest(msgspec.Struct, frozen=True, tag=True):
+    """Asks for the newest events."""
+
+    wanted: Wanted
+    most: int = MOST
+
+
+class During(msgspec.Struct, frozen=True, tag=True):
+    """Asks for the events of `ms` milliseconds (None: until now) after each node noticed an incident, or came back after it.
+    If there are too many, those with `codes` are preferred."""
+
+    incident: str
+    ms: int | None
+    codes: tuple[str, ...]
+
+
+class At(msgspec.Struct, frozen=True, tag=True):
+    """Asks what each node knew at a time of its own clock: about the cluster, and about this VM."""
+
+    time: datetime
+    vm: str | None = None
 
 
 class Sent(msgspec.Struct, frozen=True, array_like=True):
-    """The newest events that were wanted. `complete`: there are no older ones."""
+    """An answer. The least important events come first. `complete`: no events were left out."""
 
     events: list[Row]
     complete: bool
+    pasts: list[Past] = []
 
 
-_sent = msgspec.msgpack.Decoder(Sent)
+Question = Newest | During | At
+_question, _sent = msgspec.msgpack.Decoder(Question), msgspec.msgpack.Decoder(Sent)
 
 
-def question(wanted: Wanted) -> bytes:
-    """Return the bytes that ask another node for events."""
-    return msgspec.msgpack.encode(wanted)
+def encoded(question: Question) -> bytes:
+    """Return the bytes that ask another node."""
+    return msgspec.msgpack.encode(question)
 
 
 def answer(place: str, question: bytes) -> bytes:
-    """Return the events at `place` that the question wants. Raises PeerError, ConfigError, EffectError."""
+    """Return the answer of the store at `place` for another node. Raises PeerError, ConfigError, EffectError."""
     try:
-        wanted = _wanted.decode(question)
-    except msgspec.DecodeError as error:
+        sent = look_up(place, _question.decode(question))
+    except (msgspec.DecodeError, ValueError) as error:
         raise PeerError(0, f"not a question for events: {error}") from None
-    sent = newest(place, wanted)
+    for each in sent.events:  # MessagePack cannot carry bytes that are not UTF-8
+        each["fields"] = {name: storable(value) for name, value in each["fields"].items()}
     while len(packed := zlib.compress(msgspec.msgpack.encode(sent))) > EVENTS_MOST:
         sent = Sent(sent.events[len(sent.events) // 2 + 1 :], False)
     return packed
 
 
-def newest(place: str, wanted: Wanted) -> Sent:
-    """Return the newest events at `place`. Raises ConfigError, EffectError."""
+def look_up(place: str, question: Question) -> Sent:
+    """Return the answer of the store at `place`. Raises ConfigError, EffectError."""
     with closing(Reader(place)) as reader:
-        found = reader.newest(wanted, MOST + 1)
-    return Sent(found[-MOST:], len(found) <= MOST)
+        match question:
+            case Newest(wanted, most):
+                most = max(1, min(most, MOST))
+                found = reader.newest(wanted, most + 1)
+                return Sent(found[-most:], len(found) <= most)
+            case During():
+                return _during(reader, question)
+            case At(time, vm):
+                return Sent([], True, reader.pasts(time, vm))
+
+
+def _during(reader: Reader, question: During) -> Sent:
+    epoch, first = epoch_of(question.incident), dict[int, Row]()
+    for each in reader.arrived(Wanted(codes=(LOSS, CLUSTER_STATE)), 0):
+        fields = each["fields"]
+        if epoch_of(fields["incident"]) >= epoch if each["code"] == LOSS else epoch_of(fields["epoch"]) > epoch:
+            first.setdefault(each["node"], each)
+    preferred, others, complete = [], [], True
+    for start in first.values():
+        span = reader.span(start, question.ms)
+        some = reader.within(span, Wanted(codes=question.codes), MOST)
+        more = reader.within(span, Wanted(), OTHERS_MOST)
+        complete = complete and len(some) < MOST and len(more) < OTHERS_MOST
+        preferred += some[::-1]
+        others += [each for each in more[::-1] if each["code"] not in question.codes]
+    return Sent(others + preferred, complete)
 
 
 def received(answer: bytes) -> Sent:
     """Return what another node has answered. Raises PeerError."""
     if not answer:
-        raise PeerError(0, "it sends no events: its store is off or cannot be read, or its version is older")
+        raise PeerError(0, "it sends no events: its store is off or cannot be read, or it has another version")
     try:
         return _sent.decode(zlib.decompressobj().decompress(answer, TEXT_MOST))
     except (zlib.error, msgspec.DecodeError) as error:

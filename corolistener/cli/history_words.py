@@ -1,0 +1,29 @@
+"""Texts for people about the past, which `why` and `incident` share."""
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from corolistener.daemon.catalogue import CATALOGUE
+
+
+def when(time: datetime | str) -> str:
+    """A time in UTC, to the second, as the options --at and --since accept it."""
+    return f"{(time if isinstance(time, str) else time.isoformat())[:19]}Z"
+
+
+def seconds(ms: int) -> str:
+    """A time in a column: ` +3.250 s`."""
+    return f"{ms / 1000:+8.3f} s"
+
+
+def meaning(code: str) -> str:
+    """What follows a log line with this code; '' for a code of a newer version."""
+    return f": {CATALOGUE[code].meaning}" if code in CATALOGUE else ""
+
+
+def last_words(node: str, fields: dict[str, str]) -> Iterator[str]:
+    """Yield the lines for the fields of an entry `last-words`."""
+    why = fields["why"]
+    yield f"{node} wrote at {when(fields['at'])}, before it went down: {why}{meaning(why.partition(' ')[0])}"
+    for line in fields["warnings"].splitlines():
+        yield f"  {line}"

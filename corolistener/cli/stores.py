@@ -1,0 +1,110 @@
+"""Access to the stores of this node and of the other nodes, for the verbs that ask about the past. Needs no daemon here."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+
+from corolistener.cli import ask, vm_words
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.daemon.settings import Settings
+from corolistener.effects import files
+from corolistener.effects.keys import AUTHKEY
+from corolistener.effects.store.reader import Past, Row
+from corolistener.effects.store.sharing import Question, Sent, encoded, look_up, received
+from corolistener.errors import ConfigError, CorolistenerError
+from corolistener.wire.pull import TEXT_MOST
+
+LIMIT_S, QUICK_S = 5.0, 2.0
+"""How long to wait for other nodes: for many events, and for a few."""
+
+
+@dataclass(slots=True)
+class Found:
+    """The answers of some stores. `missing`: which gave no answer, and why. `shortened`: which left events out. `ahead_s`: by
+    how many seconds the clock of each node is ahead of the one here. `answers`: how many stores answered."""
+
+    events: dict[tuple[str, int], Row] = field(default_factory=dict)
+    pasts: list[Past] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
+    shortened: list[str] = field(default_factory=list)
+    ahead_s: dict[int, float] = field(default_factory=dict)
+    answers: int = 0
+
+    def add(self, who: str, read: Callable[[], Sent]) -> None:
+        """Add the answer that `read` returns, or its error."""
+        try:
+            sent = read()
+        except CorolistenerError as error:
+            self.missing.append(f"{who}: {getattr(error, 'why', error)}")
+            return
+        self.answers += 1
+        self.events.update({(each["process"], each["number"]): each for each in sent.events})
+        self.pasts += sent.pasts
+        if not sent.complete:
+            self.shortened.append(who)
+
+    def by_time(self) -> list[Row]:
+        """Return the events, sorted, with the times of the clock here."""
+        ahead = {node: timedelta(seconds=seconds) for node, seconds in self.ahead_s.items()}
+        rows: list[Row] = [
+            {**each, "time": each["time"] - ahead.get(each["node"], timedelta())} for each in self.events.values()
+        ]
+        return sorted(rows, key=lambda each: (each["time"], each["id"]))
+
+
+class Stores:
+    """`place`: this node's store. `names`: what the nodes of corosync.conf are called, by id; empty if the file cannot be used.
+    Raises ConfigError if the store is switched off."""
+
+    def __init__(self, settings: Settings) -> None:
+        place = settings.events()
+        if place is None:
+            raise ConfigError(
+                settings.path, settings.lines.get("store.url", 0), 'the store is switched off: [store] url = "off"'
+            )
+        self.place, self._cluster, self._conf = place, settings.cluster, Path(settings.cluster.corosync_conf)
+        try:
+            nodes = read_facts(parse(files.read(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
+        except (CorolistenerError, OSError):
+            nodes = ()
+        self.names = vm_words.names_of({"id": int(node.nodeid), "name": node.name} for node in nodes)
+        self._owners = {address: self.names[node.nodeid] for node in nodes for address in node.addresses}
+        self._sources = [""]  # no source: all nodes of corosync.conf
+        self._silent: list[str] = []
+
+    def node(self, node: str) -> int:
+        """Return the id of a node. One that is not in corosync.conf any more can be given by its id. Raises RequestRefused."""
+        return int(node) if re.fullmatch("[0-9]{1,10}", node) else ask.meant(node, list(self.names.items()))
+
+    def here(self, question: Question, found: Found | None = None) -> Found:
+        """Ask this node's store. The file comes before the database to which its events move, so that no event is missed."""
+        found = found or Found()
+        for place in filter(None, self.place):
+            found.add("here", partial(look_up, place, question))
+        return found
+
+    def everywhere(self, question: Question, limit_s: float = LIMIT_S) -> Found:
+        """Ask all nodes. A dead node costs `limit_s`, but only once: later questions go to the nodes that have answered."""
+        from corolistener.effects.detached import started
+        from corolistener.effects.pull import Pull, compare
+
+        found, keys, port = Found(), (Path(self._cluster.key_file), AUTHKEY), self._cluster.pull_port
+        pulls = [Pull(self._conf, keys, port, source, timeout_s=limit_s, events=encoded(question)) for source in self._sources]
+        self._sources = []
+        for asking in [started(partial(compare, pull)) for pull in pulls]:
+            try:
+                asked = asking.result()
+            except ConfigError as error:
+                self._silent.append(f"the other nodes: {error}")
+                continue
+            self._silent += [f"{self._owners.get(address, address)}: {why}" for address, why in asked.failures]
+            for each in asked.answers:
+                self._sources.append(each.address)
+                found.ahead_s[each.node] = each.ahead_s
+                found.add(vm_words.called(self.names, each.node), partial(received, each.events))
+        found.missing += dict.fromkeys(self._silent)
+        return self.here(question, found)

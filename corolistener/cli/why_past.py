@@ -1,0 +1,103 @@
+"""What `why` takes from the stores: the facts of a past time, and the last decisions."""
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any
+
+from corolistener.cli import ask, render, vm_words
+from corolistener.cli.history_words import last_words, when
+from corolistener.cli.stores import QUICK_S, Stores
+from corolistener.effects.store.reader import Past, Row, Wanted
+from corolistener.effects.store.record import LAST_WORDS, epoch_of, storable
+from corolistener.effects.store.sharing import At, Newest
+from corolistener.errors import ConfigError, RequestRefused
+
+CAUSES = {
+    "node-lost": "{} was lost",
+    "drain": "{} was drained",
+    "given-up": "{} could not keep it running",
+    "ordered": "an operator asked for it",
+}
+"""Why the planner was asked (core/placement/choices)."""
+DECISIONS = ("vm-chosen", "vm-placed", "vm-moves")
+NEWEST = 200
+"""How many events of each store are searched for the last decision."""
+
+
+def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
+    """Return the best record of that time, and a line that says whose it is. The other nodes are asked if this node was not
+    in the quorum then. Raises RequestRefused if no node has a record."""
+    question = At(time, storable(vm)[:255] if vm is not None else None)
+    found = stores.here(question)
+    if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
+        found = stores.everywhere(question, QUICK_S)
+    if not found.pasts:
+        why = "no daemon ran then, or the events are deleted" if found.answers else "no store can be read"
+        raise RequestRefused("no-record", "; ".join([f"there is no record of {when(time)}: {why}", *found.missing]))
+    best = max(found.pasts, key=_worth)
+    doubt = f" at {when(best.last)}; its daemon was killed or lost power some time after that" if best.alive is False else ""
+    return best, f"at {when(time)}, as {vm_words.called(stores.names, best.observer)} saw it{doubt}:"
+
+
+def _worth(past: Past) -> tuple[object, ...]:
+    """The newest primary view is the best. A node that stayed in a view after another lost its quorum may be dead."""
+    return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
+
+
+def rule(code: str, joined: str) -> str:
+    """Return in words why the planner prefers a node."""
+    return render.word(render.CHOICE, code) + (f" {joined}" if joined else "")
+
+
+def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:
+    """Return events by time, and the names of the nodes. None if this user can read no store: the present needs none."""
+    try:
+        stores = Stores(ask.load(config))
+    except ConfigError:
+        return None
+    question = Newest(wanted, NEWEST)
+    found = stores.everywhere(question, QUICK_S) if everywhere else stores.here(question)
+    return (found.by_time(), stores.names) if found.answers else None
+
+
+def last_master(config: str | None, until: datetime | None, master: int | None) -> Iterator[str]:
+    """Yield since when this node knows `master` as master, if another node was master before."""
+    rows, names = _events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
+    at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
+    if at + 1 < len(rows):
+        former, seen = vm_words.called(names, rows[at]["fields"]["node"]), rows[at + 1]
+        yield f"before, {former} was master; {vm_words.called(names, seen['node'])} saw the change at {when(seen['time'])}"
+
+
+def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
+    """Yield the decision that put a VM on its node. Only the master of that time has it."""
+    found = _events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
+    if found is None:
+        return
+    rows, names = found
+    node = str(vm["to"] or vm["node"])
+    rows = [each for each in rows if each["fields"].get("to", each["fields"]["node"]) == node]
+    if not rows:
+        yield "no node that answers has a record of the decision that put it there"
+        return
+    last, to = rows[-1], vm_words.called(names, node)
+    step = {each["code"]: each["fields"] for each in rows if (each["boot"], each["boot_ms"]) == (last["boot"], last["boot_ms"])}
+    choice, placed, moves = (step.get(code, {}) for code in DECISIONS)
+    begin = f"last recorded decision, by {vm_words.called(names, last['node'])} at {when(last['time'])}: it belongs on {to}"
+    if placed and not choice:
+        yield f"{begin}: {placed.get('why') or ('its node was lost' if 'was' in placed else 'it was found running there')}"
+        return
+    was = vm_words.called(names, placed.get("was") or moves.get("node"))
+    yield f"{begin}, because {render.word(CAUSES, choice.get('cause', 'ordered')).format(was)}"
+    if "rule" in choice:
+        sizes = f"it needs {vm_words.memory(int(choice['memory_mib']))}, {vm_words.memory(int(choice['left_mib']))} remained"
+        yield f"  {to} won: {rule(choice['rule'], choice['joined'])}; {sizes}"
+    if choice.get("excluded"):
+        yield f"  excluded, with at least as much free memory: {choice['excluded']}"
+
+
+def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
+    """Yield the newest last words of a node."""
+    rows, names = _events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
+    if rows:
+        yield from last_words(vm_words.called(names, node), rows[-1]["fields"])

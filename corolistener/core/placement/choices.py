@@ -1,0 +1,26 @@
+"""Reports why the planner chose a node, so that `why vm` can explain the decision later."""
+
+from corolistener.core.placement.inputs import shown
+from corolistener.core.placement.planner import Placement
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Out
+from corolistener.ids import NodeId
+
+
+def chosen(out: Out, placement: Placement, cause: str) -> NodeId:
+    """Log a placement that is carried out, and return its node. `cause`: node-lost, drain, given-up or ordered."""
+    if (grounds := placement.reason) is not None:
+        out.note(
+            NoteCode.VM_CHOSEN,
+            vm=placement.vm.name,
+            node=placement.node,
+            cause=cause,
+            rule=grounds.choice.value,
+            joined=grounds.joined,
+            memory_mib=placement.vm.memory_kib // 1024,
+            left_mib=grounds.left_kib // 1024,
+            excluded=shown(grounds.passed) if grounds.passed else "",
+        )
+    else:
+        out.note(NoteCode.VM_CHOSEN, vm=placement.vm.name, node=placement.node, cause=cause)
+    return placement.node

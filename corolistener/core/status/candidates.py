@@ -1,0 +1,37 @@
+"""Answers for each node why it would take a VM or not. The planner's own account decides this."""
+
+from dataclasses import dataclass
+
+from corolistener.core.placement import inputs, planner
+from corolistener.core.placement.account import Account
+from corolistener.core.state import State
+from corolistener.ids import NodeId, VmName
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A member that takes VMs. `obstacle`: a value of `Obstacle`, or '' if the VM fits. `subject`: what the obstacle is about.
+    `missing_mib`: how much more free memory the node needs for the VM and those that must be with it."""
+
+    node: NodeId
+    obstacle: str
+    subject: str
+    free_mib: int
+    missing_mib: int
+
+
+def candidates_of(s: State, name: VmName) -> tuple[Candidate, ...]:
+    """Return the other nodes that could get this VM if it had to leave its node now, by id. Empty for an unknown VM."""
+    row = s.replica.ledger.placements.get(name)
+    if row is None:
+        return ()
+    leaving = {each.vm.name: each.vm for each in s.replica.ledger.on(row.node) if each.on or each is row}
+    account = Account(inputs.takers(s, {row.node}))
+    account.hold([(each.vm, each.node) for each in inputs.occupied(s, leaving)])
+    unit = account.unit(next(part for part in planner.parts(leaving) if row.vm in part))
+    found = []
+    for room, why in account.obstacles(unit):
+        obstacle, subject = (why[0].value, why[1]) if why is not None else ("", "")
+        missing_mib = max(0, unit.memory_kib - room.memory_kib + 1023) // 1024
+        found.append(Candidate(room.node, obstacle, subject, room.memory_kib // 1024, missing_mib))
+    return tuple(found)

@@ -1,0 +1,199 @@
+"""Records what the log does not have: the core's actions, its answers about nodes and VMs, and the limits of incidents.
+
+These entries have the severity DEBUG, so only the store gets them. During a step, this module only remembers things. It writes
+them later, so that a takeover does not wait.
+
+An incident begins when a node is lost, or when this node loses its lease. Its id is the epoch of the last primary view before
+that: all members of this view know it, on both sides of a partition, so they need no message to agree.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any, Protocol
+
+from corolistener.core.machine import Core
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.actions import Action, Answer, FeedWatchdog, Multicast
+from corolistener.core.protocol.events import Delivered, Finished, TimePassed
+from corolistener.core.protocol.log_codes import Note, NoteCode
+from corolistener.core.protocol.messages import Heartbeat
+from corolistener.core.protocol.reasons import Reason
+from corolistener.daemon.overview import overview
+from corolistener.daemon.vm_frames import vms_frame
+from corolistener.engine.journal import Entry
+from corolistener.ids import NodeId
+
+Frame = dict[str, Any]
+PAGE = 50
+"""How many VMs are compared without a pause."""
+FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
+"""The fields of actions that are stored. Others can contain secrets or whole files."""
+
+
+class Write(Protocol):
+    """Writes an entry about this instant (ms since the boot) in this ring."""
+
+    def __call__(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None: ...
+
+
+@dataclass(slots=True)
+class Loss:
+    """Nodes that were lost together, or the end of this node's lease. `heard`: the instant of their last message."""
+
+    incident: str
+    at: int
+    heard: int
+    nodes: set[NodeId] = field(default_factory=set)
+    master: NodeId | None = None
+    vms: dict[str, NodeId] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Incident:
+    """An incident that is not over. `first`, `last`: the ids of its losses. `leased`: this node kept its lease. `vms`: those
+    that do not run again yet."""
+
+    first: str
+    last: str
+    began: int
+    leased: bool
+    vms: set[str] = field(default_factory=set)
+
+
+class Chronicle:
+    """Follows one core. `status` returns the answer to the request `status`, and `now` the ms since the boot."""
+
+    def __init__(self, core: Core, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
+        self._core, self._status, self._now, self._write = core, status, now, write
+        self._epoch = core.state.standing.epoch
+        self._heard: dict[NodeId, int] = {}
+        self._actions: list[tuple[int, RingId, Action]] = []
+        self._loss: Loss | None = None
+        self._incident: Incident | None = None
+        self._answers: dict[object, int] = {}
+        """Hash of the last answer about each VM (by name), each node (by id) and the cluster (None)."""
+
+    def stepped(self, step: Entry) -> bool:
+        """Remember a step of the core. Return whether `flush` and `survey` may have something to write."""
+        event, state = step.event, self._core.state
+        if isinstance(event, Delivered):
+            self._heard[event.sender] = step.now
+            news = not isinstance(event.message, Heartbeat)
+        else:
+            news = not isinstance(event, TimePassed | Finished)
+        for action in step.actions:
+            if isinstance(action, Note):
+                self._noted(action, step.now)
+                news = True
+            elif not isinstance(action, Multicast | FeedWatchdog | Answer):
+                self._actions.append((step.now, state.group.ring, action))
+                news = True
+        self._epoch = state.standing.epoch
+        return news
+
+    def _noted(self, note: Note, now: int) -> None:
+        if note.code not in (NoteCode.LEFT, NoteCode.LEASE_ENDED) or not self._epoch.seq:
+            return
+        fields, state = dict(note.fields), self._core.state
+        if fields.get("reason") == Reason.LEAVING.value:
+            return
+        node = NodeId(int(fields.get("node", state.config.me)))
+        loss = self._loss = self._loss or Loss(str(self._epoch), now, now)
+        loss.heard = min(loss.heard, self._heard.get(node, now))
+        loss.vms.update((row.vm.name, node) for row in state.replica.ledger.on(node) if row.on)
+        if note.code is NoteCode.LEFT:
+            loss.nodes.add(node)
+            loss.master = node if fields["master"] == "True" else loss.master
+
+    def flush(self) -> None:
+        """Write the actions and the loss since the last call."""
+        actions, self._actions, loss, self._loss = self._actions, [], self._loss, None
+        if loss is not None:
+            self._lost(loss)
+        for instant, ring, action in actions:
+            self._write("action", instant, ring, **_facts(action))
+
+    def _lost(self, loss: Loss) -> None:
+        status, ring, incident = self._status(), self._core.state.group.ring, self._incident
+        leased = status["quorate"] and status["lease"]["valid"]
+        # A node that was cut off does not know whether its incident is still that of the others.
+        if incident is None or not (incident.leased or incident.last == loss.incident):
+            incident = self._incident = Incident(loss.incident, loss.incident, loss.heard, leased)
+        incident.last, incident.leased = loss.incident, leased
+        incident.vms.update(loss.vms)
+        facts = {"lost": ",".join(map(str, sorted(loss.nodes))), "former": loss.master or "", "silent_ms": loss.at - loss.heard}
+        self._write("incident-loss", loss.at, ring, incident=loss.incident, first=incident.first, leased=leased, **facts)
+        for name, node in loss.vms.items() if leased else ():
+            self._write("incident-vm", loss.heard, ring, vm=name, node=node, state="lost")
+
+    def survey(self) -> Iterator[None]:
+        """Ask the core about everything, and write the answers that have changed. Yields after each short piece of work: the
+        core may take steps there."""
+        self.flush()
+        status, page = self._status(), vms_frame(self._core.state, {"most": PAGE}, ())
+        cluster, nodes = overview(status, page["nodes"])
+        self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
+        for node in nodes:
+            self._answer("node-state", node["id"], node, node=node["id"])
+        seen = {None, *(node["id"] for node in nodes)}
+        while True:
+            for vm in page["vms"]:
+                seen.add(vm["name"])
+                self._answer("vm-state", vm["name"], vm, vm=vm["name"])
+                if vm["state"] == "running" or vm["pause"] == "user" or not vm["on"]:
+                    self._back(vm["name"], vm["node"], vm["state"] if vm["on"] else "off", status)
+            if page["more"] is None:
+                break
+            yield
+            self.flush()
+            page = vms_frame(self._core.state, {"most": PAGE, "after": page["more"]}, ())
+        for key in self._answers.keys() - seen:
+            del self._answers[key]
+            if isinstance(key, str):
+                self._say("vm-state", vm=key, answer="null")
+            else:
+                self._say("node-state", node=key, answer="null")
+        self._end(seen)
+
+    def _answer(self, code: str, key: object, answer: Frame, **fields: object) -> None:
+        text = json.dumps(answer, separators=(",", ":"))
+        if self._answers.get(key) != hash(text):
+            self._answers[key] = hash(text)
+            self._say(code, **fields, answer=text)
+
+    def _back(self, name: str, node: object, state: str, status: Frame) -> None:
+        """Stop waiting for a VM. Only a node that was never cut off knows when the VM came back."""
+        if self._incident is not None and name in self._incident.vms and status["lease"]["valid"]:
+            self._incident.vms.remove(name)
+            if self._incident.leased:
+                self._say("incident-vm", vm=name, node=node, state=state)
+
+    def _end(self, known: set[Any]) -> None:
+        """End the incident if its VMs run and there is a master. Only the master knows whether it serves."""
+        if (incident := self._incident) is None:
+            return
+        status = self._status()
+        for name in sorted(incident.vms - known):
+            self._back(name, "", "forgotten", status)
+        served = status["role"] == "slave" or status["phase"] == "settled"
+        if served and status["lease"]["valid"] and not incident.vms:
+            facts = {"epoch": self._epoch, "master": status["master"], "ms": self._now() - incident.began}
+            self._say("incident-over", incident=incident.last, **facts)
+            self._incident = None
+
+    def _say(self, code: str, **fields: object) -> None:
+        self._write(code, self._now(), self._core.state.group.ring, **fields)
+
+
+def _facts(action: Action) -> dict[str, object]:
+    found: dict[str, object] = {"action": type(action).__name__}
+    if name := getattr(getattr(action, "vm", action), "name", None):
+        found["vm"] = name
+    if config := getattr(action, "config", None):
+        found["version"] = config.version
+    for key in FACTS:
+        if (value := getattr(action, key, None)) is not None:
+            found[key] = value.value if isinstance(value, Enum) else value
+    return found

@@ -1,0 +1,69 @@
+"""Chooses the last words of this node from its log entries, and logs those of the boot before (effects/store/last_words)."""
+
+from collections import deque
+from datetime import UTC, datetime
+
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.reasons import Reason
+from corolistener.daemon.log_line import line_of
+from corolistener.daemon.notes import Log
+from corolistener.effects.store.last_words import WordsFile, read
+from corolistener.effects.store.record import CLUSTER_STATE, LAST_WORDS, LOSS, Record
+
+DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.value)
+"""After these entries, the node may be fenced or reset. A later one in this list explains more."""
+LINES, LINE_MOST = 8, 300
+RECENT_MS = 60_000
+"""Warnings that came at most this time before the danger may be its cause."""
+
+
+class LastWords:
+    """The last words in the state directory `directory`. `boot`: the id of this boot. The constructor blocks."""
+
+    def __init__(self, directory: str, boot: str, log: Log) -> None:
+        self._boot, self._log, self._found = boot, log, read(directory)
+        self._file = WordsFile(directory, lambda why: log.say("last-words-not-written", why=why))
+        self._danger: Record | None = None
+        self._warnings: deque[Record] = deque(maxlen=LINES)
+        self._incident = ""
+
+    def tell(self) -> None:
+        """Log the words of an earlier boot, once. Words of this boot stay on the disk, because the danger may not be over."""
+        if self._found and self._found.get("boot") != self._boot:
+            self._log.say("last-words", **{name: self._found.get(name, "") for name in ("at", "why", "warnings", "incident")})
+            self.safe()
+
+    def safe(self) -> None:
+        """Remove the words, because the danger is over."""
+        if self._danger is not None or self._found:
+            self._danger, self._found = None, {}
+            self._file.put({})
+
+    def heard(self, record: Record) -> None:
+        """Take note of a log entry. Any thread may call this. Never waits."""
+        code, danger = record.code, self._danger
+        if code in (LOSS, CLUSTER_STATE):
+            self._incident = dict(record.fields)["incident" if code == LOSS else "epoch"]
+        elif code in DANGERS and ("reason", Reason.LEAVING.value) not in record.fields:
+            self._danger = max(record, danger or record, key=lambda each: DANGERS.index(each.code))
+            self._warnings.append(record)
+        elif record.severity not in ("DEBUG", "INFO") and not code.startswith(LAST_WORDS):
+            self._warnings.append(record)
+        else:
+            left = code == "stopped" and ("kept", "False") in record.fields and (danger is None or danger.code == DANGERS[0])
+            if left or code == NoteCode.LEASE_GAINED.value:
+                self.safe()
+            return
+        if (danger := self._danger) is not None:
+            self._write(danger)
+
+    def close(self, limit_s: float) -> None:
+        """Wait for the disk, for at most this time."""
+        self._file.close(limit_s)
+
+    def _write(self, danger: Record) -> None:
+        since = danger.moment.boot_ms - RECENT_MS
+        warnings = [each for each in tuple(self._warnings) if each is not danger and each.moment.boot_ms >= since]
+        why, *lines = (line_of(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))
+        at = datetime.fromtimestamp(danger.moment.wall, UTC).isoformat(timespec="seconds")
+        self._file.put({"boot": self._boot, "at": at, "why": why, "warnings": "\n".join(lines), "incident": self._incident})

@@ -1,0 +1,32 @@
+"""Gives a state directory to one daemon. Two daemons would overwrite each other's ledger."""
+
+import contextlib
+import fcntl
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from corolistener.effects import files
+from corolistener.errors import EffectError
+
+TRIES, AGAIN_S = 20, 0.05
+"""The lock of a killed daemon can last for a moment, in a child process that has not started its program yet."""
+
+
+@contextlib.contextmanager
+def owning(directory: str) -> Iterator[None]:
+    """Lock the directory itself, which also works on a full or read-only disk. Blocks. Raises EffectError if it is locked."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):  # a file system without locks must not keep the node out of the cluster
+            _lock(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)
+        yield
+
+
+def _lock(descriptor: int, directory: str) -> None:
+    for _ in range(TRIES):
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        time.sleep(AGAIN_S)
+    raise EffectError(f"state directory {directory}", "another daemon uses it: stop that one, or change [paths] state")

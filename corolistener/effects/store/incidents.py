@@ -1,0 +1,233 @@
+"""Puts the events of all nodes together to incidents. Pure functions. daemon/chronicle writes the events that mark them.
+
+No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are joined by events that corosync
+delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a partition share no such event. They
+are joined by the last message that they heard of each other, which is exact to one heartbeat.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from statistics import median_low
+from typing import NamedTuple
+
+from corolistener.effects.store.reader import Row
+from corolistener.effects.store.record import INCIDENT_VM, LAST_WORDS, LOSS, OVER, epoch_of
+
+MARKS = (LOSS, OVER, LAST_WORDS)
+"""The codes from which `incidents` makes its list."""
+MILESTONES = (
+    *(LOSS, OVER, INCIDENT_VM, "started", "corosync-lost", "ring", "ledger-open", "left", "master", "fenced", "proven"),
+    *("address-held", "database-taken", "service-started", "vm-placed", "vm-owed", "vm-suspended", "vm-resumed"),
+)
+"""The codes without which a timeline or its summary would be wrong."""
+CAUSES = {
+    "vm-started": ("vm-placed", "vm", "generation"),
+    "vm-resumed": ("vm-placed", "vm", "generation"),
+    "config-stored": ("config-offered", "sha"),
+    "config-committed": ("config-offered", "sha"),
+}
+"""For a code: the code of its cause on another node, and the fields that are equal in both events."""
+LEAD_MS = 1000
+"""How long before the last sign of life a timeline begins."""
+Boot = tuple[int, str]
+
+
+@dataclass(slots=True)
+class Incident:
+    """One failure, with those that came before it was over. `losses`: oldest first, and those of the quorum before the others.
+    `ends`: the events with which it was over; empty if no end is known. `words`: last words about it."""
+
+    id: str
+    losses: list[Row] = field(default_factory=list)
+    ends: list[Row] = field(default_factory=list)
+    words: list[Row] = field(default_factory=list)
+
+    @property
+    def began(self) -> datetime:
+        """The last sign of life, by the wall clock of the first witness."""
+        return self.losses[0]["time"] - timedelta(milliseconds=int(self.losses[0]["fields"]["silent_ms"]))
+
+    @property
+    def ms(self) -> int | None:
+        return max((int(each["fields"]["ms"]) for each in self.ends), default=None)
+
+    @property
+    def witnesses(self) -> list[Row]:
+        """The losses as the quorum saw them. If no node kept its lease, as the first node saw them."""
+        first = dict[str, Row]()
+        for each in self.losses:
+            first.setdefault(each["fields"]["incident"], each)
+        return [each for each in self.losses if each["node"] == first[each["fields"]["incident"]]["node"]]
+
+    @property
+    def lost(self) -> list[int]:
+        return sorted({node for each in self.witnesses for node in nodes_of(each)})
+
+    @property
+    def quorum_kept(self) -> bool:
+        return all(map(_leased, self.witnesses))
+
+
+class Step(NamedTuple):
+    """An event, `ms` milliseconds after the last sign of life."""
+
+    ms: int
+    row: Row
+
+
+@dataclass(slots=True)
+class Outage:
+    """A VM did not run from `down_ms` to `up_ms` (None: no end is known). `state`: running, off, suspended, forgotten or lost.
+    `exact`: its nodes logged both times; else the outage was at most this long. `why`: why no node took it, or ''."""
+
+    vm: str
+    was: int
+    down_ms: int
+    exact: bool = False
+    node: int | None = None
+    up_ms: int | None = None
+    state: str = "lost"
+    why: str = ""
+
+
+def nodes_of(loss: Row) -> list[int]:
+    """Return the nodes that an event LOSS names."""
+    return [int(node) for node in loss["fields"]["lost"].split(",") if node]
+
+
+def _leased(loss: Row) -> bool:
+    return loss["fields"]["leased"] == "True"
+
+
+def incidents(marks: Sequence[Row]) -> list[Incident]:
+    """Return the incidents, oldest first. `marks`: events with the codes MARKS."""
+    about = defaultdict[tuple[str, str], list[Row]](list)
+    for each in sorted(marks, key=lambda each: (each["node"], each["boot_ms"])):
+        about[each["code"], each["fields"]["incident"]].append(each)
+    found, owners = list[Incident](), dict[str, Incident]()
+    parts = sorted((name for code, name in about if code == LOSS), key=epoch_of)
+    for part in parts:
+        losses = sorted(about[LOSS, part], key=lambda each: (not _leased(each), len(nodes_of(each))))
+        incident = next((owners[first] for each in losses if (first := each["fields"]["first"]) in owners), None)
+        if incident is None:
+            found.append(incident := Incident(part))
+        owners[part] = incident
+        incident.losses += losses
+        incident.words += about[LAST_WORDS, part]
+        incident.ends = _ends(about[OVER, part], {each["node"] for each in losses} if part == parts[-1] else set())
+    return found
+
+
+def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
+    """Return the ends in the first view that had any, and that of its master. A node that was away reports its end much later.
+    Nothing is over while the master is among the `awaited` nodes and has reported no end: its service may not run yet."""
+    if not ends:
+        return []
+    first = min(ends, key=lambda each: epoch_of(each["fields"]["epoch"]))["fields"]
+    master = int(first["master"])
+    if master in awaited and all(each["node"] != master for each in ends):
+        return []
+    return [each for each in ends if each["node"] == master or each["fields"]["epoch"] == first["epoch"]]
+
+
+def timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
+    """Return the events of an incident, each cause before its effects. Without an end, they stop at the next incident, `until`.
+    Events of a boot that cannot be joined with the others are left out."""
+    limits = incident.ends or (until.losses[:1] if until is not None else [])
+    rows = {(each["process"], each["number"]): each for each in (*events, *incident.losses, *limits)}
+    boots = defaultdict[Boot, list[Row]](list)
+    for each in sorted(rows.values(), key=lambda each: (each["node"], each["boot_ms"], each["number"])):
+        boots[_boot(each)].append(each)
+    zeros = _zeros(incident, boots)
+    steps = _merged([deque(Step(each["boot_ms"] - zero, each) for each in boots[boot]) for boot, zero in sorted(zeros.items())])
+    end = max((step.ms for step in steps if step.row in limits), default=None)
+    if end is not None and not incident.ends:
+        end -= int(limits[0]["fields"]["silent_ms"]) + LEAD_MS
+    return [step for step in steps if step.ms >= -LEAD_MS and (end is None or step.ms <= end)]
+
+
+def _boot(row: Row) -> Boot:
+    return row["node"], row["boot"]
+
+
+def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
+    """Return for each boot the time on its own clock at which the incident began."""
+    heard = dict[Boot, int]()
+    for loss in incident.losses:
+        if loss["fields"]["incident"] == incident.id:
+            heard.setdefault(_boot(loss), loss["boot_ms"] - int(loss["fields"]["silent_ms"]))
+    shared = {boot: _shared(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
+    zeros, times = dict[Boot, int](), dict[tuple[str | None, str], int]()
+    for witness, began in heard.items():
+        joined = {witness: began} if witness not in zeros else {}
+        while joined:
+            zeros |= joined
+            times = {key: ms - zero for boot, zero in joined.items() for key, ms in shared[boot].items()} | times
+            offsets = {boot: [ms - times[key] for key, ms in own.items() if key in times] for boot, own in shared.items()}
+            joined = {boot: median_low(found) for boot, found in offsets.items() if found and boot not in zeros}
+    return zeros
+
+
+def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int]:
+    """Return the times of the events that other nodes got at the same moment. Events before `since` do not count: they may be
+    weeks old, and clocks drift."""
+    found, connected = {}, True
+    for each in rows:
+        code = each["code"]
+        # A daemon that connects to corosync logs a ring that may be old.
+        if each["boot_ms"] >= since and (code == "ledger-open" or (code == "ring" and connected)):
+            found[each["ring"], each["fields"].get("version", "")] = each["boot_ms"]
+        connected = code == "ring" or (connected and code not in ("started", "corosync-lost"))
+    return found
+
+
+def _merged(queues: list[deque[Step]]) -> list[Step]:
+    """Merge the steps of all boots by time. A step whose cause has not come yet waits for it, and gets its time."""
+    causes = {cause[0]: cause for cause in CAUSES.values()}
+
+    def key(step: Step, table: dict[str, tuple[str, ...]]) -> tuple[str | None, ...] | None:
+        cause = table.get(step.row["code"])
+        return (cause[0], *map(step.row["fields"].get, cause[1:])) if cause is not None else None
+
+    def waits(step: Step) -> bool:
+        return coming.get(key(step, CAUSES), step.row["node"]) != step.row["node"]
+
+    coming = {key(step, causes): step.row["node"] for queue in queues for step in queue if step.row["code"] in causes}
+    found: list[Step] = []
+    while queues := [queue for queue in queues if queue]:
+        step = min(queues, key=lambda queue: (waits(queue[0]), queue[0].ms)).popleft()
+        coming.pop(key(step, causes), None)
+        found.append(Step(max(step.ms, found[-1].ms), step.row) if found else step)
+    return found
+
+
+def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
+    """Return what the incident cost each VM, by name. A VM that was lost twice counts from the first loss to its last start."""
+    found, lost = dict[str, Outage](), incident.lost
+    for ms, row in steps:
+        code, fields, name = row["code"], row["fields"], row["fields"].get("vm", "")
+        outage, node = found.get(name), int(fields.get("node") or row["node"]) if name else 0
+        if outage is not None:
+            _advance(outage, ms, row, node)
+        elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
+            found[name] = Outage(name, node, max(0, ms), exact=code == "vm-suspended")
+        elif code in ("vm-placed", "vm-resumed") and (was := int(fields.get("was", node))) in lost and ms > 0:
+            found[name] = Outage(name, was, 0)  # there was no quorum that could report its loss
+            _advance(found[name], ms, row, node)
+    return [found[name] for name in sorted(found)]
+
+
+def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
+    code, state = row["code"], row["fields"].get("state", "")
+    if code == "vm-owed":
+        outage.why = row["fields"]["why"]
+    elif code == "vm-suspended" and outage.node is None and not outage.exact:
+        outage.down_ms, outage.exact = ms, True  # its node was only cut off, so the VM ran until now
+    elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
+        if node == outage.node:
+            outage.up_ms, outage.state = None, "lost"
+    elif code in ("vm-resumed", INCIDENT_VM) and outage.up_ms is None:
+        outage.node, outage.up_ms, outage.state, outage.why = node, ms, state or "running", ""
+        outage.exact = outage.exact and code == "vm-resumed"

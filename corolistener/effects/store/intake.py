@@ -1,0 +1,76 @@
+"""A copy of the events that are not in a database yet, in memory that outlives the process.
+
+The memory is a mapped file in the run directory (tmpfs), so writing needs no system call and never waits for a disk. Each event
+is one line of JSON, and all other bytes are 0. The next process stores the lines that it finds.
+"""
+
+import fcntl
+import json
+import mmap
+import os
+import re
+from dataclasses import asdict
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from corolistener.effects import files
+from corolistener.effects.store.record import Record
+
+SIZE = 4 << 20
+"""Size of the file in bytes: 10,000 events of 400 bytes. A quiet daemon uses only the first pages."""
+CHUNK = 1 << 16
+LINE = re.compile(rb"[^\0\n]+\n?|\n")
+NOWHERE = slice(0, 0)
+
+
+class Queued(NamedTuple):
+    """An event with its key. `born_ns`: when its process started, on the monotonic clock. The tuples sort by age."""
+
+    born_ns: int
+    process: str
+    number: int
+    record: Record
+
+
+class Intake:
+    """The file at `path`. `left`: the events of former processes with their places, oldest first.
+
+    Raises OSError, with EINVAL if the file is on a disk: there, a write to its memory could make the event loop wait.
+    Only one thread at a time may call `put`. Another thread may call `erase` meanwhile.
+    """
+
+    def __init__(self, path: Path) -> None:
+        path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
+            fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)  # only tmpfs knows this call
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # lasts as long as the mapping
+            os.posix_fallocate(descriptor, 0, SIZE)  # else a full tmpfs would end the process with SIGBUS
+            self._memory = mmap.mmap(descriptor, SIZE)
+        self.left: list[tuple[Queued, slice]] = []
+        self._last = NOWHERE
+        used = max((at + CHUNK for at in range(0, SIZE, CHUNK) if self._memory[at : at + CHUNK] != bytes(CHUNK)), default=0)
+        for line in LINE.finditer(self._memory, 0, used):
+            place = slice(*line.span())
+            try:
+                self.left.append((msgspec.convert(json.loads(line[0]), Queued), place))
+                self._last = place
+            except (ValueError, msgspec.ValidationError):  # the process was killed in the middle of this line
+                self.erase(place)
+        self.left.sort(key=lambda each: each[0][:3])
+        self._memory.madvise(mmap.MADV_DONTNEED)
+
+    def put(self, event: Queued) -> slice:
+        """Keep an event, and return its place; NOWHERE if the file is full."""
+        line = json.dumps(event, default=asdict).encode() + b"\n"
+        for start in (self._last.stop if self._memory[self._last.start] else 0, 0):
+            place = slice(start, start + len(line))
+            if self._memory[place] == bytes(len(line)):
+                self._memory[place], self._last = line, place
+                return place
+        return NOWHERE
+
+    def erase(self, place: slice) -> None:
+        """Forget an event, because a database has it."""
+        self._memory[place] = bytes(place.stop - place.start)

@@ -1,0 +1,81 @@
+"""A virtual cluster whose daemons have real chronicles, and share one real store. Their wall clocks can be wrong."""
+
+import logging
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.log_codes import Note
+from corolistener.daemon.catalogue import severity_of
+from corolistener.daemon.chronicle import Chronicle
+from corolistener.daemon.operators import status_frame
+from corolistener.effects.store.record import Limits, Moment, Place, Record
+from corolistener.effects.store.recorder import Origin, Recorder
+from corolistener.engine.journal import Entry
+from corolistener.sim.script import Teller
+
+START = datetime(2026, 1, 31, 17, 30, tzinfo=UTC)
+AFTER_MS = 100
+
+
+class Chronicled:
+    """Plays `begin`, and records from then on. The wall clock of node N is N times `skew_s` seconds behind."""
+
+    def __init__(self, store: Path, *begin: str, skew_s: int = 0) -> None:
+        self.store, self.skew_s, self.teller = store, skew_s, Teller()
+        self.scribes: list[Scribe] = []
+        self.teller.play(list(begin))
+        self._attach()
+        self.teller.play(["advance 2s"])
+
+    @property
+    def time(self) -> datetime:
+        return START + timedelta(milliseconds=self.teller.w.heap.now)
+
+    def play(self, *commands: str) -> None:
+        """Play the rest of the story, and write the store."""
+        self.teller.play(list(commands))
+        for scribe in self.scribes:
+            scribe.recorder.close(60)
+
+    def _attach(self) -> None:
+        known = [scribe.daemon for scribe in self.scribes]
+        self.scribes += [Scribe(self, each) for each in self.teller.w.daemons.values() if each not in known]
+        self.teller.w.heap.after(AFTER_MS, self._attach)
+
+
+class Scribe:
+    """What daemon/history does for a real daemon."""
+
+    def __init__(self, cluster: Chronicled, daemon: Any) -> None:
+        self.cluster, self.daemon, self.core, self.due = cluster, daemon, daemon.pump.core, False
+        origin = Origin(daemon.config.me, daemon.config.boot)
+        self.recorder = Recorder(Place(str(cluster.store)), Limits(36_500, 10**6), origin, lambda code, **why: print(code, why))
+        self.chronicle = Chronicle(
+            self.core, lambda: status_frame(self.core.status(daemon.now()), 0, None), daemon.now, self.write
+        )
+        self.write("started", daemon.now(), self.core.state.group.ring)
+        self.following = daemon.pump.journal.followed(self.stepped)
+        self.following.__enter__()
+        self.survey()
+
+    def write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
+        wall = (
+            self.cluster.time.timestamp() - (self.daemon.now() - instant) / 1000 - self.daemon.config.me * self.cluster.skew_s
+        )
+        texts = tuple((name, str(value)) for name, value in fields.items())
+        self.recorder.add(Record(Moment(wall, instant, ring), logging.getLevelName(severity_of(code)), code, texts))
+
+    def stepped(self, step: Entry) -> None:
+        for note in step.actions:
+            if isinstance(note, Note):
+                self.write(note.code.value, step.now, self.core.state.group.ring, **dict(note.fields))
+        if self.chronicle.stepped(step) and not self.due:
+            self.due = True
+            self.cluster.teller.w.heap.after(AFTER_MS, self.survey)
+
+    def survey(self) -> None:
+        self.due = False
+        if self.daemon.alive:
+            list(self.chronicle.survey())
