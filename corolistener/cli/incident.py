@@ -129,7 +129,7 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
             yield ms, f"{who} is in a quorum again"
         elif code == "role" and fields["role"] == "master":
             yield ms, f"{who} is master"
-        elif code in DUTIES:
+        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # then there is no database
             yield ms, f"{who} {DUTIES[code]}"
 
 

@@ -46,6 +46,7 @@ class Loss:
     at: int
     heard: int
     nodes: set[NodeId] = field(default_factory=set)
+    leased: bool = True
     master: NodeId | None = None
     vms: dict[str, NodeId] = field(default_factory=dict)
 
@@ -68,6 +69,7 @@ class Chronicle:
     def __init__(self, core: Core, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
         self._epoch = core.state.standing.epoch
+        self._leased = True
         self._heard: dict[NodeId, int] = {}
         self._actions: list[tuple[int, RingId, Action]] = []
         self._loss: Loss | None = None
@@ -94,6 +96,8 @@ class Chronicle:
         return news
 
     def _noted(self, note: Note, now: int) -> None:
+        if note.code in (NoteCode.LEASE_GAINED, NoteCode.LEASE_ENDED):
+            self._leased = note.code is NoteCode.LEASE_GAINED
         if note.code not in (NoteCode.LEFT, NoteCode.LEASE_ENDED) or not self._epoch.seq:
             return
         fields, state = dict(note.fields), self._core.state
@@ -102,6 +106,7 @@ class Chronicle:
         node = NodeId(int(fields.get("node", state.config.me)))
         loss = self._loss = self._loss or Loss(str(self._epoch), now, now)
         loss.heard = min(loss.heard, self._heard.get(node, now))
+        loss.leased = loss.leased and self._leased
         loss.vms.update((row.vm.name, node) for row in state.replica.ledger.on(node) if row.on)
         if note.code is NoteCode.LEFT:
             loss.nodes.add(node)
@@ -117,7 +122,7 @@ class Chronicle:
 
     def _lost(self, loss: Loss) -> None:
         status, ring, incident = self._status(), self._core.state.group.ring, self._incident
-        leased = status["quorate"] and status["lease"]["valid"]
+        leased = loss.leased and status["quorate"] and status["lease"]["valid"]
         # A node that was cut off does not know whether its incident is still that of the others.
         if incident is None or not (incident.leased or incident.last == loss.incident):
             incident = self._incident = Incident(loss.incident, loss.incident, loss.heard, leased)

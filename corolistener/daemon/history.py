@@ -29,7 +29,7 @@ INTAKE = "events"
 
 
 class History:
-    """The events of this daemon. They wait in memory until `start`, which imports the database libraries in a thread."""
+    """The events of this daemon. They wait in memory until `start`."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
         place, limits = settings.events(), Limits(settings.store.retention_days, settings.store.retention_events)

@@ -48,6 +48,9 @@ class LastWords:
             self._danger = max(record, danger or record, key=lambda each: DANGERS.index(each.code))
             self._warnings.append(record)
         elif record.severity not in ("DEBUG", "INFO") and not code.startswith(LAST_WORDS):
+            if self._warnings and self._warnings[-1][1:] == record[1:]:
+                self._warnings[-1] = record  # retries must not displace their cause
+                return
             self._warnings.append(record)
         else:
             left = code == "stopped" and ("kept", "False") in record.fields and (danger is None or danger.code == DANGERS[0])

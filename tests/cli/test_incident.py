@@ -66,7 +66,7 @@ def test_a_node_that_stays_cut_off_does_not_join_two_incidents(typed: Type, stor
 
 
 def test_a_dead_switch_costs_every_vm_the_time_that_it_was_suspended(typed: Type, store: Path) -> None:
-    Chronicled(store, *BEGIN).play(*(f"cut n{node}" for node in range(1, 5)), "advance 30s", "heal", "advance 30s")
+    Chronicled(store, *BEGIN).play("cut n1 | n2 | n3 | n4", "advance 30s", "heal", "advance 30s")
     report = told(typed, "last")
     assert (report["quorum_kept"], len(told(typed, "list")["incidents"])) == (False, 1)
     assert costs(report) == [("db", 5, 5, "running"), ("web", 1, 1, "running")]

@@ -21,7 +21,7 @@ from alembic.script import ScriptDirectory
 from sqlalchemy import create_engine
 
 from corolistener.core.model.view import RingId
-from corolistener.effects.store import recorder
+from corolistener.effects.store import periods, recorder, schema
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.reader import Reader, Row, Wanted
@@ -157,6 +157,13 @@ def test_the_migrations_lead_to_the_tables_of_a_new_store(place: str) -> None:
     assert ScriptDirectory.from_config(configuration()).get_heads() == [HEAD]
     Database(place, LIMITS).add([row(1)])
     assert numbers(place) == [1]
+
+
+def test_a_new_file_has_the_tables_and_needs_no_sqlalchemy(tmp_path: Path) -> None:
+    assert Path(schema.__file__).with_name("sqlite.sql").read_text() == schema.for_new_file(), f"python -m {schema.__name__}"
+    assert set(METADATA.tables) == {*periods.TABLES, "event", "alembic_version"}
+    program = f"from {Database.__module__} import *; Database('{tmp_path}/store.db', Limits(1, 1)).oldest(1); import sys"
+    subprocess.run([sys.executable, "-c", f"{program}; assert 'sqlalchemy' not in sys.modules"], check=True)
 
 
 def sql(place: str, query: str) -> list[tuple[object, ...]]:
@@ -407,7 +414,7 @@ def test_events_that_wait_for_postgresql_need_little_room_and_lost_ones_are_coun
 
 KILLED = """
 import os, random, signal, sys, time
-import corolistener.effects.store.database, corolistener.effects.store.upgrade
+import corolistener.effects.store.postgresql, corolistener.effects.store.upgrade
 from corolistener.effects.store.record import Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 def write():

@@ -8,13 +8,11 @@ import random
 import signal
 import sys
 import time
-from importlib import import_module
 from pathlib import Path
 
 from corolistener.daemon import main, settings
 
 if __name__ == "__main__":
-    import_module("corolistener.effects.store.database")
     log = Path(settings.load(None).log)
     for turn in range(int(sys.argv[1])):
         if not (child := os.fork()):

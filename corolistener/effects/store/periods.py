@@ -1,86 +1,73 @@
-"""Keeps the tables of periods (`schema.PERIODS`) up to date. They follow from the events, in the same transaction."""
+"""Keeps the tables of periods up to date (see `schema`). They follow from the events, in the same transaction."""
 
 import contextlib
 import json
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
-from typing import Any
 
-from sqlalchemy import Connection, Table, delete, func, insert, select, update
-
+from corolistener.effects.store.connection import Row, Run, inserting
 from corolistener.effects.store.record import CLUSTER_STATE, NODE_STATE, VM_STATE, storable
-from corolistener.effects.store.schema import (
-    CONFIGURATION,
-    EVENT,
-    HOOK_RUN,
-    MASTERSHIP,
-    NODE,
-    OBLIGATION,
-    PERIODS,
-    PLACEMENT,
-    VM,
-)
 
-Columns = dict[str, Any]
+TABLES = ("mastership", "node", "vm", "placement", "obligation", "configuration", "hook_run")
 CODES = frozenset(("started", "stopped", "hook-ran", CLUSTER_STATE, NODE_STATE, VM_STATE))
 OUTPUT_MOST = 4096
 """Characters that are kept of the end of a hook's output."""
+CURRENT = "until IS NULL AND observer = :observer"
 
 
-def follow(connection: Connection, events: Sequence[Columns]) -> None:
+def follow(run: Run, events: Sequence[Row]) -> None:
     """Apply the events that the table `event` does not have yet. Call this before they are inserted."""
-    stored: dict[str, int] = {}
+    stored: dict[str, int | None] = {}
     for event in (each for each in events if each["code"] in CODES):
         process = event["process"]
         if process not in stored:
-            stored[process] = connection.scalar(select(func.max(EVENT.c.number)).where(EVENT.c.process == process)) or 0
-        if event["number"] > stored[process]:
+            ((stored[process],),) = run("SELECT max(number) FROM event WHERE process = :p", {"p": process}).fetchall()
+        if event["number"] > (stored[process] or 0):
             # An event in a form that this version does not know must not block all later events.
             with contextlib.suppress(KeyError, ValueError):
-                _apply(connection, event)
+                _apply(run, event)
 
 
-def trim(connection: Connection) -> None:
+def trim(run: Run) -> None:
     """Delete the periods that ended before the oldest event."""
-    oldest = select(func.min(EVENT.c.time)).scalar_subquery()
-    for table in PERIODS:
-        connection.execute(delete(table).where(table.c.until < oldest))
+    for table in TABLES:
+        run(f"DELETE FROM {table} WHERE until < (SELECT min(time) FROM event)")
 
 
-def _apply(connection: Connection, event: Columns) -> None:
-    observer, time, fields = event["node"], event["time"], event["fields"]
+def _apply(run: Run, event: Row) -> None:
+    begin, fields = {"observer": event["node"], "since": event["time"]}, event["fields"]
     if event["code"] in ("started", "stopped"):  # a new daemon reports everything again
-        for table in PERIODS:
-            connection.execute(update(table).filter_by(observer=observer, until=None).values(until=time))
+        for table in TABLES:
+            run(f"UPDATE {table} SET until = :since WHERE {CURRENT}", begin)
     elif event["code"] == "hook-ran":
-        texts = {name: storable(fields.get(name, ""))[-OUTPUT_MOST:] for name in ("hook", "verb", "status", "output")}
-        since = time - timedelta(milliseconds=float(fields["ms"]))
-        connection.execute(insert(HOOK_RUN), {"observer": observer, "since": since, "until": time, **texts})
+        row = begin | {name: storable(fields.get(name, ""))[-OUTPUT_MOST:] for name in ("hook", "verb", "status", "output")}
+        row |= {"since": event["time"] - timedelta(milliseconds=float(fields["ms"])), "until": event["time"]}
+        run(inserting("hook_run", row), row)
     else:
         for table, key, values in _states(event):
-            current = connection.execute(select(table).filter_by(observer=observer, until=None, **key)).mappings().first()
-            if current is not None:
-                if values is not None and all(current[name] == value for name, value in values.items()):
-                    continue
-                connection.execute(update(table).filter_by(id=current["id"]).values(until=time))
-            if values is not None:
-                connection.execute(insert(table), {"observer": observer, "since": time, **key, **values})
+            row, where = begin | key | values, CURRENT + "".join(f" AND {name} = :{name}" for name in key)
+            current = run(f"SELECT {', '.join(values)} FROM {table} WHERE {where}", row).fetchall() if values else []
+            if tuple(values.values()) not in map(tuple, current):
+                run(f"UPDATE {table} SET until = :since WHERE {where}", row)
+                if values:
+                    run(inserting(table, row), row)
 
 
-def _states(event: Columns) -> Iterator[tuple[Table, Columns, Columns | None]]:
-    """Yield table, key and values of the rows that are true from this event on. Values None: no row with this key is true."""
-    answer = json.loads(event["fields"]["answer"])
+def _states(event: Row) -> Iterator[tuple[str, Row, Row]]:
+    """Yield table, key and values of the rows that are true from this event on. No values: no row with this key is true."""
+    text = event["fields"]["answer"]
+    answer = json.loads(text)
 
-    def columns(*names: str, **more: object) -> Columns | None:
-        return {**{name: answer[name] for name in names}, **more} if answer is not None else None
+    def columns(*names: str, **more: object) -> Row:
+        return {**{name: answer[name] for name in names}, **more} if answer is not None else {}
 
     if event["code"] == CLUSTER_STATE:
-        yield MASTERSHIP, {}, columns("quorate", "master", answer=answer)
-        yield CONFIGURATION, {}, columns("version", "sha256")
+        yield "mastership", {}, columns("quorate", "master", answer=text)
+        yield "configuration", {}, columns("version", "sha256")
     elif event["code"] == NODE_STATE:
-        yield NODE, {"node": int(event["fields"]["node"])}, columns("member", "eligible", "priority", answer=answer)
+        yield "node", {"node": int(event["fields"]["node"])}, columns("member", "eligible", "priority", answer=text)
     else:
         key = {"vm": event["vm"]}
-        yield VM, key, columns("state", answer=answer)
-        yield PLACEMENT, key, columns("node", "generation")
-        yield OBLIGATION, key, columns("node", "why") if answer is not None and answer["owed"] else None
+        yield "vm", key, columns("state", answer=text)
+        yield "placement", key, columns("node", "generation")
+        yield "obligation", key, columns("node", "why") if answer is not None and answer["owed"] else {}

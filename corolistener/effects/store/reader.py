@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
 from corolistener.effects import files, trust
-from corolistener.effects.store.record import HEAD, check, connecting, storable
+from corolistener.effects.store.record import HEAD, LOCK_S, check, connecting, for_sqlite, from_sqlite, storable
 from corolistener.errors import ConfigError, EffectError
 
 
@@ -57,11 +57,7 @@ class Span(NamedTuple):
 BEFORE = 100
 """How many log entries a span has before its start."""
 COLUMNS = tuple(Row.__annotations__)
-LOCK_S = 10.0
-"""How long to wait for another process that locks the SQLite file."""
 EMPTY = "no daemon has written to this store yet"
-SQLITE_TIME = "%Y-%m-%d %H:%M:%S.%f"
-"""How SQLAlchemy stores a time in SQLite."""
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
 """Query for the table with the version of the schema, in SQLite and in PostgreSQL."""
 
@@ -181,7 +177,7 @@ class Reader:
         if self._remote:
             sql = sql.replace("?", "%s")
         else:
-            values = [value.strftime(SQLITE_TIME) if isinstance(value, datetime) else value for value in values]
+            values = [for_sqlite(value) for value in values]
         with self._failing(), contextlib.closing(self._connection.cursor()) as cursor:
             cursor.execute(sql, values)
             return list(cursor.fetchall())
@@ -203,8 +199,8 @@ class Reader:
 
 def _row(values: tuple[Any, ...]) -> Row:
     row: Any = dict(zip(COLUMNS, values, strict=True))
-    if isinstance(row["time"], str):  # SQLite has neither times nor JSON
-        row["time"], row["fields"] = datetime.fromisoformat(row["time"]).replace(tzinfo=UTC), json.loads(row["fields"])
+    if isinstance(row["time"], str):
+        row = from_sqlite(row)
     row["time"] = row["time"].astimezone(UTC)
     return cast("Row", row)
 

@@ -1,7 +1,9 @@
 """What the daemon gives to the store, and what its writer and its readers share. Imports no database library, because the event
 loop uses this module."""
 
-from typing import NamedTuple
+import json
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 from corolistener.core.model.view import NO_RING, RingId
@@ -9,6 +11,8 @@ from corolistener.errors import ConfigError
 
 HEAD = "0002"
 """The newest version of the schema in `migrations`. Later versions are greater as text."""
+LOCK_S = 10.0
+"""How long to wait for another process that locks the SQLite file."""
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
 LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
 """Codes of the events that programs read. daemon/catalogue_history explains them."""
@@ -71,6 +75,16 @@ def epoch_of(text: str) -> tuple[int, ...]:
 def storable(text: str) -> str:
     """Return text that every database can store: a NUL, and bytes that are not UTF-8, are written as escapes."""
     return text.replace("\0", "\\x00").encode("utf-8", "backslashreplace").decode("utf-8")
+
+
+def for_sqlite(value: object) -> object:
+    """Return a value as SQLite stores it. A time in UTC becomes the text that SQLAlchemy would write."""
+    return value.isoformat(" ", "microseconds")[:26] if isinstance(value, datetime) else value
+
+
+def from_sqlite(event: dict[str, Any]) -> dict[str, Any]:
+    """Return the columns of an event with their types. SQLite has neither times nor JSON."""
+    return event | {"time": datetime.fromisoformat(event["time"]).replace(tzinfo=UTC), "fields": json.loads(event["fields"])}
 
 
 def check(version: str, place: str) -> None:

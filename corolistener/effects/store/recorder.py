@@ -8,7 +8,6 @@ Until an event is in the file, it is also in the intake, where the next process 
 """
 
 import errno
-import gc
 import itertools
 import queue
 import secrets
@@ -19,14 +18,13 @@ from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from corolistener.effects import files
+from corolistener.effects.store.connection import Row
+from corolistener.effects.store.database import Database
 from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.record import Limits, Place, Record, storable
-
-if TYPE_CHECKING:
-    from corolistener.effects.store.database import Database, Row
 
 MOST = 10_000
 """Events that may wait in memory for the disk."""
@@ -130,7 +128,7 @@ class Recorder:
         while len(self._taken) < BATCH and not self._waiting.empty():
             self._taken.append(self._waiting.get())
 
-    def _row(self, event: Queued) -> "Row":
+    def _row(self, event: Queued) -> Row:
         record = event.record
         vm = next((value for name, value in record.fields if name == "vm"), "")
         return {
@@ -148,7 +146,7 @@ class Recorder:
             "nodes": f",{','.join(record.nodes)}," if record.nodes else None,
         }
 
-    def _store(self, rows: "list[Row]", local: "Database") -> None:
+    def _store(self, rows: list[Row], local: Database) -> None:
         self._deleted += local.add(rows)
 
     # The thread of the remote database
@@ -166,9 +164,9 @@ class Recorder:
                 told += lost
             self._closing.wait(AGAIN_S)
 
-    def _move_all(self, remote: "Database") -> None:
+    def _move_all(self, remote: Database) -> None:
         """Move all events. It opens a connection each time: one that is kept could be dead when it is needed again."""
-        with closing(type(remote)(self._place.local, self._limits)) as local, closing(remote):
+        with closing(Database(self._place.local, self._limits)) as local, closing(remote):
             while rows := local.oldest(BATCH):
                 last = rows[-1]["id"]
                 for row in rows:
@@ -181,14 +179,11 @@ class _Attempts:
     """Uses one database. Reports when this begins to fail, and when it succeeds again."""
 
     def __init__(self, place: str, limits: Limits, say: Say, spool: bool = False) -> None:
-        self._place, self._limits, self._say, self._spool = place, limits, say, spool
-        self._database: Database | None = None
+        self._database, self._say = Database(place, limits, spool), say
         self._why = ""
 
-    def succeed(self, work: "Callable[[Database], None]") -> bool:
+    def succeed(self, work: Callable[[Database], None]) -> bool:
         try:
-            if self._database is None:
-                self._database = _imported()(self._place, self._limits, self._spool)
             work(self._database)
         except Exception as error:  # noqa: BLE001 - whatever it is: the thread must go on, and the log must say it
             if str(error) != self._why:
@@ -199,15 +194,3 @@ class _Attempts:
             self._why = ""
             self._say("events-stored-again")
         return True
-
-
-def _imported() -> "type[Database]":
-    """Import the libraries, without the long pauses in which the garbage collector would look at all their objects."""
-    gc.disable()
-    try:
-        from corolistener.effects.store.database import Database
-
-        gc.freeze()
-    finally:
-        gc.enable()
-    return Database

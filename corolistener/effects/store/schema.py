@@ -1,8 +1,9 @@
 """The tables of the store. A new store is made from them: Alembic, which upgrades a store, costs 9 MB of memory.
 
-A test compares the results of both ways."""
+A test compares the results of both ways. `python -m corolistener.effects.store.schema` writes sqlite.sql again."""
 
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 from sqlalchemy import (
@@ -21,6 +22,7 @@ from sqlalchemy import (
     Text,
     TypeDecorator,
     UniqueConstraint,
+    create_engine,
     insert,
 )
 
@@ -94,7 +96,6 @@ OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
 CONFIGURATION = _periods("configuration", (), version=BigInteger, sha256=Text)
 """The corosync.conf in force. Rows from the first schema have only 8 digits of the checksum."""
 HOOK_RUN = _periods("hook_run", (), hook=Text, verb=Text, status=Text, output=Text)
-PERIODS = (MASTERSHIP, NODE, VM, PLACEMENT, OBLIGATION, CONFIGURATION, HOOK_RUN)
 VERSION = Table(
     "alembic_version",
     METADATA,
@@ -108,3 +109,18 @@ def create(connection: Connection) -> None:
     """Make the tables in an empty database."""
     METADATA.create_all(connection)
     connection.execute(insert(VERSION).values(version_num=HEAD))
+
+
+def for_new_file() -> str:
+    """Return the text of sqlite.sql: what `create` does in an SQLite file."""
+    with create_engine("sqlite://").begin() as connection:
+        create(connection)
+        made = connection.exec_driver_sql(
+            "SELECT sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY type DESC, name"
+        )
+        statements = [*made.scalars(), f"INSERT INTO {VERSION.name} VALUES ('{HEAD}')"]
+    return "-- Generated from schema.py.\n" + "".join(f"{each};\n" for each in statements).replace(" \n", "\n")
+
+
+if __name__ == "__main__":
+    Path(__file__).with_name("sqlite.sql").write_text(for_new_file(), encoding="ascii")

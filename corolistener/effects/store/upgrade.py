@@ -4,7 +4,7 @@ from pathlib import Path
 
 from alembic import command
 from alembic.config import Config
-from sqlalchemy import Connection
+from sqlalchemy import URL, Connection, NullPool, create_engine
 
 
 def configuration() -> Config:
@@ -19,3 +19,10 @@ def upgrade(connection: Connection) -> None:
     config = configuration()
     config.attributes["connection"] = connection
     command.upgrade(config, "head")
+
+
+def upgrade_file(path: Path) -> None:
+    """Upgrade an SQLite file in one transaction, so that a kill cannot leave half of a schema."""
+    with create_engine(URL.create("sqlite", database=str(path)), poolclass=NullPool).begin() as connection:
+        connection.exec_driver_sql("BEGIN IMMEDIATE")  # the module sqlite3 begins none for changes of the schema
+        upgrade(connection)

@@ -1,0 +1,97 @@
+"""What a writer needs of a database, and the SQLite file as such a database. Blocks.
+
+The file needs SQLAlchemy only for an upgrade. Its import would cost every daemon 11 MB (docs/decisions/0034).
+"""
+
+import contextlib
+import gc
+import os
+import sqlite3
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Protocol
+
+from corolistener.effects import files, trust
+from corolistener.effects.store.record import HEAD, LOCK_S, check, for_sqlite
+
+Row = dict[str, Any]
+"""Columns or parameters by name."""
+CACHE_KIB = 256
+"""SQLite's cache. A writer needs only the last pages of each table."""
+
+
+class Run(Protocol):
+    """Runs SQL with parameters such as `:name`, once for each row. The result has `rowcount` and `fetchall`."""
+
+    def __call__(self, sql: str, *rows: Row) -> Any: ...
+
+
+class Connection(Protocol):
+    """A database. Its methods raise the errors of their libraries."""
+
+    def prepare(self) -> None:
+        """Create or upgrade the schema. Raises ConfigError for a newer one."""
+
+    def begin(self) -> contextlib.AbstractContextManager[Run]:
+        """A transaction."""
+
+    def close(self) -> None: ...
+
+
+class SqliteFile:
+    """The SQLite file, which is created with mode 0600. SQLite gives the files beside it the same mode."""
+
+    def __init__(self, path: Path) -> None:
+        trust.require(path)
+        if not os.path.lexists(path):  # closing a descriptor of an open database would drop its locks
+            with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
+                pass
+        self._path, self._file = path, sqlite3.connect(path, timeout=LOCK_S, isolation_level=None)
+        self._file.row_factory = sqlite3.Row
+
+    def prepare(self) -> None:
+        # A commit does not wait for the disk: a kill loses nothing, and a loss of power the last seconds.
+        for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
+            self._run(f"PRAGMA {pragma}").fetchall()
+        with self.begin() as run:
+            if not run("SELECT 1 FROM sqlite_master WHERE name = 'alembic_version'").fetchall():
+                for statement in Path(__file__).with_name("sqlite.sql").read_text(encoding="ascii").split(";"):
+                    run(statement)
+            ((found,),) = run("SELECT version_num FROM alembic_version").fetchall()
+        if found != HEAD:
+            check(found, str(self._path))
+            with without_collection():
+                from corolistener.effects.store.upgrade import upgrade_file
+            upgrade_file(self._path)
+
+    @contextlib.contextmanager
+    def begin(self) -> Iterator[Run]:
+        self._run("BEGIN IMMEDIATE")
+        with self._file:
+            yield self._run
+
+    def close(self) -> None:
+        self._file.close()
+
+    def _run(self, sql: str, *rows: Row) -> Any:
+        values = [{name: for_sqlite(value) for name, value in row.items()} for row in rows]
+        return self._file.executemany(sql, values) if len(values) > 1 else self._file.execute(sql, *values)
+
+
+def inserting(table: str, row: Row) -> str:
+    """Return the SQL that inserts rows with these columns."""
+    return f"INSERT INTO {table} ({', '.join(row)}) VALUES ({', '.join(f':{name}' for name in row)})"
+
+
+@contextlib.contextmanager
+def without_collection() -> Iterator[None]:
+    """Import large libraries without the long pauses in which the garbage collector would look at all their objects."""
+    modules = len(sys.modules)
+    gc.disable()
+    try:
+        yield
+        if len(sys.modules) > modules:
+            gc.freeze()
+    finally:
+        gc.enable()
