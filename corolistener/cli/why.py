@@ -122,7 +122,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 
 def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
-    """Where a VM would go now, and what each other node would do with it."""
+    """Yield the node to which a VM would go now, and what each other node would do with it."""
     names = vm_words.names_of(nodes)
     here = vm_words.called(names, vm["node"])
     with ask.reader(config) as daemon:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from corolistener.core.placement import inputs, planner
 from corolistener.core.placement.account import Account
-from corolistener.core.state import State
+from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
 
@@ -20,7 +20,7 @@ class Candidate:
     missing_mib: int
 
 
-def candidates_of(s: State, name: VmName) -> tuple[Candidate, ...]:
+def candidates_of(s: StatusScope, name: VmName) -> tuple[Candidate, ...]:
     """Return the other nodes that could get this VM if it had to leave its node now, by id. Empty for an unknown VM."""
     row = s.replica.ledger.placements.get(name)
     if row is None:
