@@ -113,6 +113,12 @@ def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Pl
     return next((node for node in able if _takes(estate, node, unit, there)), None)
 
 
+def fits_on(estate: "Estate", ledger: Ledger, row: Placed, node: NodeId) -> bool:
+    """Return whether this VM may be on this node, beside all other VMs."""
+    others = [each for each in ledger.placements.values() if each.on and each is not row]
+    return _takes(estate, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
+
+
 def _lost(row: Placed, members: Collection[NodeId]) -> bool:
     return row.node not in members and not row.frozen and not row.to
 

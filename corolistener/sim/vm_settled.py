@@ -84,7 +84,8 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
     if row.frozen:
         if len(running) > 1:
             return f"{name} is frozen and runs on {running}"
-        return f"{name} is frozen, and nobody has a second instance" if _uncontested(world, states, row) else None
+        allowed = all(accounts.fits_on(estate, ledger, row, node) for node in instances if node not in row.holders)
+        return f"{name} is frozen, and nobody has a second instance" if allowed and _uncontested(world, states, row) else None
     if row.to:
         return f"{name} is on its way from node {row.node} to node {row.to}"
     if not row.on:

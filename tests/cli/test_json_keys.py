@@ -112,7 +112,8 @@ def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, ro
     with simulated(str(root / "run"), *CLUSTER, me=2) as scene:
         scene.operators.unmanaged = lambda: [("printer", "it is not marked")]
         for faults in (LINK, REPAIR, FAULTS, LOSS, PROOF):
-            found |= asked(typed, ("plan --lose n3", "plan --lose n1"))
+            if faults is not REPAIR:  # with a missing link, the quorum comes and goes
+                found |= asked(typed, ("plan --lose n3", "plan --lose n1"))
             scene.play(*faults)
             found |= asked(typed, ("-l", "status", "vm list", "vm show web", "node list", "config log"))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}

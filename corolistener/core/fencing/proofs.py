@@ -7,7 +7,7 @@ from corolistener.core.membership import presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, ViewFormed
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Inventory, VmState
-from corolistener.core.model.rows import Proven
+from corolistener.core.model.rows import Known, Proven
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Confirm
@@ -47,10 +47,9 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the proofs that exist but are not in the ledger yet."""
     found, ledger, wanted = [], s.replica.ledger, {*owed(s), *s.fencing.requested}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
-        known = ledger.known.get(node)
-        if known is None or node not in s.fencing.gone or ledger.proven(node) is not None:
+        if node not in s.fencing.gone or ledger.proven(node) is not None:
             continue
-        seen = evidence.proof(node, known, s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
+        seen = evidence.proof(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
         if seen is not None:
             found.append(seen)
             s.out.note(NoteCode.PROVEN, node=node, proof=seen.kind.value, by=seen.by or s.me)
@@ -60,8 +59,15 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     return tuple(found)
 
 
+def announced(s: FencingScope, node: NodeId) -> Known:
+    """Return what a node has announced. If the ledger does not know the node, assume this node's times and no boot id."""
+    return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
+
+
 def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
-    """Return the kinds of proof that count about this lost node."""
+    """Return the kinds of proof that count about this lost node. Only an operator can prove a node that announced nothing."""
+    if node not in s.replica.ledger.known:
+        return tuple(kind for kind in s.config.care.proofs if kind is ProofKind.OPERATOR)
     return kinds.accepted(s.config.care, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
 
 
@@ -123,8 +129,8 @@ def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
     """Return when proofs are due, and when the next reminders about missing proofs are due."""
     at: list[Instant | None] = []
     for node, since in s.fencing.gone.items():
-        known = s.replica.ledger.known.get(node)
-        if known is not None and s.replica.ledger.proven(node) is None:
+        if s.replica.ledger.proven(node) is None:
+            known = announced(s, node)
             at.append(evidence.proof_due(node, known, s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing))
             at.append(Instant(since + ((now - since) // REMIND_MS + 1) * REMIND_MS))
     return at

@@ -137,10 +137,10 @@ def asked(s: RecoveryScope, event: ConfirmAsked | AlarmAsked, now: Instant) -> N
     why, wait_ms = "", 0
     match event:
         case ConfirmAsked(_, node, by):
-            known = s.replica.ledger.known.get(node)
+            known = proofs.announced(s, node)
             if presence.here(s, node) or node in s.group.ring_nodes:
                 why = f"node {node} is here: only a node that is gone can be confirmed"
-            elif known is None:
+            elif node not in s.replica.ledger.known and node not in s.holders.unattended:
                 why = f"node {node} never was part of this cluster's quorum"
             elif s.group.joined:
                 wait_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
