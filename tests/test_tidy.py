@@ -16,7 +16,7 @@ MODULES = sorted(PACKAGE.rglob("*.py"))
 FUNCTION_MOST = 60
 MODULE_MOST = {"core": 400}
 MODULE_MOST_ELSEWHERE = 500
-ASYNCHRONOUS = {"daemon", "effects"}
+ASYNCHRONOUS = {"client", "daemon", "effects"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""
 ROOMS = {path.parent.name for path in PACKAGE.glob("*/__init__.py")}

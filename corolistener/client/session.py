@@ -1,41 +1,36 @@
-"""A client session with the daemon over one of its sockets. For example:
-
-with corolistener.client.connect() as daemon:
-    print(daemon.status()["master"])
-"""
+"""The synchronous client. help(corolistener.client) is its manual."""
 
 from __future__ import annotations
 
 import os
-import socket
+import select
 import time
 
-from corolistener.errors import CorolistenerError, RequestRefused
-from corolistener.wire.control import ADMIN, CLIENT, RUN_DIRECTORY, Decoder, FrameError, encode
+from corolistener.client import calls
+from corolistener.client.link import AGAIN_S, SILENCE_S, Link
+from corolistener.client.records import Event
+from corolistener.wire.control import ADMIN, CLIENT, RUN_DIRECTORY
 
 TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from typing import Any, Self
+    from typing import Concatenate, ParamSpec, Self
 
-SILENCE_S = 5.0
-"""Default timeout in seconds: a daemon that sends nothing for this long counts as stuck."""
-READ = 1 << 16
-AGAIN_S = 0.01
-"""Seconds between two attempts to connect while the daemon's queue of connections is full."""
+    from corolistener.client.link import Steps, T
 
+    P = ParamSpec("P")
 
-class ClientError(CorolistenerError):
-    """The daemon cannot be reached, or its answer is not valid. `why` is the reason, as text for people."""
-
-    def __init__(self, why: str) -> None:
-        self.why = why
-        super().__init__(why)
+POLL_MOST_S = 86_400
+"""poll() does not take every timeout. A longer wait uses several calls."""
 
 
-def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
-    """Return a session on the client socket, for users with read access. Raises ClientError."""
-    return Client(f"{run_dir}/{CLIENT}", timeout_s)
+def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
+    """Return a session on the client socket, for root and `[control] group`. Raises ClientError. In libcman: cman_init.
+
+    `run_dir` is `[paths] run` of the daemon. `timeout_s`: seconds that the daemon may take for an answer. `name` identifies a
+    voter or listener to operators; by default it is the name of the program.
+    """
+    return Client(f"{run_dir}/{CLIENT}", timeout_s, name)
 
 
 def connect_to_read(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
@@ -44,114 +39,96 @@ def connect_to_read(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) 
 
 
 def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
-    """Return a session on the admin socket, for root. Raises ClientError."""
+    """Return a session on the admin socket, for root. It has no events and no ports. Raises ClientError."""
     return Client(f"{run_dir}/{ADMIN}", timeout_s)
 
 
+def _blocking(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], T]:
+    """Return the method that runs a call to its end."""
+
+    def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        link = self._link
+        steps = call(link, *args, **kwargs)
+        try:
+            while True:
+                end, waiting = next(steps), select.poll()
+                waiting.register(link.socket, select.POLLIN | (select.POLLOUT if link.unsent else 0))
+                waiting.poll(None if end is None else 1000 * min(max(0, end - time.monotonic()), POLL_MOST_S))
+        except StopIteration as done:
+            result: T = done.value
+            return result
+        finally:
+            steps.close()
+
+    calls.describe(method, call)
+    return method
+
+
 class Client:
-    """A session, and a context manager. Only one thread may use it at a time. A ClientError closes it."""
+    """A session, and a context manager. Only one thread may use it at a time.
 
-    def __init__(self, path: str, timeout_s: float = SILENCE_S) -> None:
-        """Connect to the socket at `path`. `timeout_s` limits each wait for the daemon, in seconds. Raises ClientError."""
-        self.path, self.timeout_s = path, timeout_s
-        self._last = 0
-        self._decoder = Decoder()
-        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._socket.settimeout(timeout_s)
-        try:
-            self._connect(path)
-        except OSError as error:
-            self.close()
-            raise ClientError(_explain(path, error)) from None
+    Every method may raise ClientError, which ends the session. "Refusals" are codes of RequestRefused, after which the session
+    continues. Besides these, a wrong argument gives bad-request, and the wrong socket not-permitted.
+    """
 
-    def _connect(self, path: str) -> None:
-        """Connect. While the daemon's queue of connections is full, retry for up to `timeout_s` seconds."""
-        end = time.monotonic() + self.timeout_s
-        while True:
-            try:
-                self._socket.connect(path)
-            except BlockingIOError:
-                if time.monotonic() >= end:
-                    raise TimeoutError(0, "the daemon takes no connection") from None
-                time.sleep(AGAIN_S)
-            else:
-                return
+    def __init__(self, path: str, timeout_s: float = SILENCE_S, name: str | None = None) -> None:
+        """Connect to the socket at `path`. connect() describes the other arguments. Raises ClientError."""
+        self.path, self._link = path, Link(path, timeout_s, name)
+        end = time.monotonic() + timeout_s
+        while not self._link.connect(end):
+            time.sleep(AGAIN_S)
 
-    def status(self) -> dict[str, Any]:
-        """Return the status of the daemon. corolistener-json(7) describes its keys. Raises ClientError."""
-        return self.request("status")
+    status = _blocking(calls.status)
+    info = _blocking(calls.info)
+    quorate = _blocking(calls.quorate)
+    nodes = _blocking(calls.nodes)
+    node = _blocking(calls.node)
+    subscribe = _blocking(calls.subscribe)
+    next_event = _blocking(calls.next_event)
+    dispatch = _blocking(calls.dispatch)
+    reply_shutdown = _blocking(calls.reply_shutdown)
+    bind = _blocking(calls.bind)
+    unbind = _blocking(calls.unbind)
+    listeners = _blocking(calls.listeners)
+    is_listening = _blocking(calls.is_listening)
+    send = _blocking(calls.send)
+    flush = _blocking(calls.flush)
+    receive = _blocking(calls.receive)
+    barrier = _blocking(calls.barrier)
+    register_quorum_device = _blocking(calls.register_quorum_device)
+    poll_quorum_device = _blocking(calls.poll_quorum_device)
+    unregister_quorum_device = _blocking(calls.unregister_quorum_device)
+    quorum_device = _blocking(calls.quorum_device)
+    set_expected = _blocking(calls.set_expected)
+    set_votes = _blocking(calls.set_votes)
+    kill = _blocking(calls.kill)
+    leave = _blocking(calls.leave)
+    reload = _blocking(calls.reload)
+    set_debug = _blocking(calls.set_debug)
+    request = _blocking(calls.request)
+    close = _blocking(calls.close)
 
-    def request(
-        self,
-        verb: str,
-        args: dict[str, Any] | None = None,
-        on_progress: Callable[[dict[str, Any]], None] | None = None,
-    ) -> dict[str, Any]:
-        """Send a request and return the answer. `on_progress` is called with each progress report before the answer.
+    def events(self, timeout: float | None = None, messages: bool = False) -> Iterator[Event]:
+        """Return an iterator over next_event(). It ends when nothing has come for `timeout` seconds; by default never.
 
-        Raises RequestRefused with the daemon's code and text, or ClientError if no valid answer arrives.
+        Subscribes as a voter, unless subscribe() was called. The body of the loop may call every method.
         """
-        self._last += 1
-        self._send({"id": self._last, "verb": verb, "args": args or {}})
-        for frame in self._frames():
-            if "event" in frame or frame.get("id") not in (self._last, None):  # null: the daemon could not read the request
-                continue
-            if "progress" not in frame:
-                return self._answer(frame)
-            if on_progress:
-                on_progress(frame["progress"])
-        raise self._failed("the daemon hung up")
+        self.subscribe()
+        return iter(lambda: self.next_event(timeout, messages), None)
 
-    def _send(self, frame: dict[str, Any]) -> None:
-        try:
-            self._socket.sendall(encode(frame))
-        except (OSError, FrameError) as error:
-            raise self._failed(self._words(error)) from None
+    def fileno(self) -> int:
+        """Return a descriptor for select, poll or epoll. It is the same until close(). In libcman: cman_get_fd.
 
-    def _frames(self) -> Iterator[dict[str, Any]]:
-        """Yield frames as they arrive, first those left by an earlier request. Ends when the daemon disconnects."""
-        data = b""
-        while True:
-            try:
-                yield from self._decoder.feed(data)
-                data = self._socket.recv(READ)
-            except (OSError, FrameError) as error:
-                raise self._failed(self._words(error)) from None
-            if not data:
-                return
-
-    def _answer(self, frame: dict[str, Any]) -> dict[str, Any]:
-        """Return the `ok` of an answer frame. Raises RequestRefused if it has an `error` instead, ClientError if neither."""
-        ok, error = frame.get("ok"), frame.get("error")
-        if isinstance(ok, dict):
-            return ok
-        if isinstance(error, dict):
-            raise RequestRefused(str(error.get("code", "")), str(error.get("text", "")))
-        raise self._failed("an answer that is neither ok nor error")
-
-    def _words(self, error: Exception) -> str:
-        if isinstance(error, TimeoutError):
-            return f"the daemon says nothing for {self.timeout_s:g} s"
-        return getattr(error, "strerror", None) or str(error)
-
-    def _failed(self, why: str) -> ClientError:
-        self.close()
-        return ClientError(f"{self.path}: {why}")
-
-    def close(self) -> None:
-        """Close the session. It may be closed more than once."""
-        self._socket.close()
+        It is readable exactly when dispatch() has an event, a message or a ClientError, even if another call has already read
+        that from the socket. Do not read it or close it.
+        """
+        return self._link.fileno()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-def _explain(path: str, error: OSError) -> str:
-    if isinstance(error, PermissionError):
-        return f"{path}: permission denied; be root, or for what only reads in the group of [control] group"
-    if isinstance(error, FileNotFoundError | ConnectionRefusedError):
-        return f"no daemon at {path}; start it with `systemctl start corolistener`"
-    return f"{path}: {error.strerror or error}"
+    def __exit__(self, error: object, *_: object) -> None:
+        if error is None:
+            self.close()
+        else:
+            self._link.close()

@@ -2,12 +2,14 @@
 
 The severity of a line, docs/log.md and the manual page corolistener-log(7) all come from here (daemon/log_pages)."""
 
+from corolistener.daemon.catalogue_clients import CLIENTS
 from corolistener.daemon.catalogue_entry import CRITICAL, ERROR, INFO, WARNING, Entry
 from corolistener.daemon.catalogue_history import HISTORY
 from corolistener.daemon.catalogue_vms import VMS
 
 CATALOGUE: dict[str, Entry] = {
     **HISTORY,
+    **CLIENTS,
     **VMS,
     "absent": Entry(
         WARNING,
@@ -80,7 +82,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "control-slow": Entry(
         WARNING,
-        "A program does not read the answers that it has asked for: its connection is ended.",
+        "A program does not read its answers, events or messages: its connection is ended.",
         "Find the program with the pid or uid in the line.",
     ),
     "corosync-connected": Entry(INFO, "The connection to corosync stands."),

@@ -27,6 +27,7 @@ from corolistener.daemon.node import Node
 from corolistener.daemon.notes import Log
 from corolistener.daemon.operators import Operators
 from corolistener.daemon.sdnotify import Notifier, take_kept
+from corolistener.daemon.services import Services
 from corolistener.daemon.settings import Settings
 from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
@@ -122,6 +123,7 @@ async def _live(
     operators = Operators(node, pull)
     operators.unmanaged, operators.edit, operators.guarded = node.estate.unmanaged, node.estate.edit, node.estate.guarded
     control = ControlServer(settings.paths.run, settings.control.group or "", operators)
+    services = Services(node, control.sessions)
     await control.start()
     node.unusable = str(wrong or "")
     await node.open()
@@ -137,6 +139,7 @@ async def _live(
         "watching": conf_edits.watch(node),
         "reminding": _remind(node),
         "probing": node.probes.run(),
+        **services.endless(),
     }
     tasks = [connecting, *listening, *(_begin(node, name, work) for name, work in endless.items())]
     (shell := _Shell(path, node, operators)).catch_signals(early)
@@ -150,10 +153,8 @@ async def _live(
     finally:
         notifier.stopping()
         outcomes = await _ended(tasks)
-        await _quietly(control.close(), log)
-        if pull is not None:
-            await _quietly(pull.close(), log)
-        await _quietly(node.close(), log)
+        for close in filter(None, (control.close, pull.close if pull else None, node.close)):
+            await _quietly(close(), log)
     for outcome in outcomes:
         if isinstance(outcome, Exception):
             raise outcome

@@ -65,6 +65,8 @@ class Node:
         self.boot = boot_id()
         self.timers = UNKNOWN_TIMERS
         self.answered: Callable[[Answer], None] = lambda answer: None
+        self.stepped: Callable[[], object] = lambda: None
+        """Called after the core has handled events. It must not change the core."""
         self.left = asyncio.Event()
         self.started_ms = now()
         self._timer: asyncio.TimerHandle | None = None
@@ -227,6 +229,7 @@ class Node:
         if self.pump.broken is not None and not self._told_broken:
             self._told_broken = True
             self._report(self.pump.broken)
+        self.stepped()
 
     def step(self) -> bool:
         """Let the core take a step; False if it did not. True for a broken core: it takes no steps, and that is no fault."""

@@ -29,7 +29,7 @@ class Peer(NamedTuple):
 
     @property
     def privileged(self) -> bool:
-        """Whether the client is served at once: it runs as root (like libvirt's hook) or as the daemon's own user."""
+        """Whether the client runs as root (like libvirt's hook) or as the daemon's own user."""
         return self.uid in (0, os.geteuid())
 
 
@@ -39,11 +39,15 @@ class Session:
 
     peer: Peer
     push: Callable[[Frame], None]
+    wake: Callable[[], None]
+    """Makes the connection read again after `paused` has become False."""
     name: str = ""
     subscribed: bool = False
     voter: bool = False
     """Whether a shutdown of this node waits for the program's answer."""
     ports: set[int] = field(default_factory=set)
+    paused: bool = False
+    """The connection reads nothing, because too many of its messages wait for the ring."""
     closed: bool = False
 
 
@@ -68,6 +72,8 @@ class Sessions:
         self.on_subscribe: list[Callable[[Session], None]] = []
         self.on_close: list[Callable[[Session], None]] = []
         self.on_publish: list[Callable[[Frame], None]] = []
+        self.send: Callable[[Session, Frame], None] = lambda session, frame: None
+        """Takes a message for a port. daemon/ports sets it."""
         self._open: dict[Session, None] = {}
 
     def register(self, verb: str, answer: Answer) -> None:
@@ -136,3 +142,11 @@ def name_in(args: Frame) -> str:
     if not isinstance(name, str) or not name.isprintable() or not 0 < len(name.encode()) <= NAME_MOST:
         raise RequestRefused("bad-request", f"name: expected one line of 1 to {NAME_MOST} bytes, found {shown(name)}")
     return name
+
+
+def number_in(args: Frame, name: str, least: int, most: int) -> int:
+    """Return an argument that is a whole number. Raises RequestRefused `bad-request`."""
+    value = args.get(name)
+    if type(value) is not int or not least <= value <= most:
+        raise RequestRefused("bad-request", f"{name}: expected a whole number from {least} to {most}, found {shown(value)}")
+    return value

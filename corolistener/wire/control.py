@@ -51,7 +51,7 @@ that is. Nodes are ids, groups are names.
     vms              all VMs, or: `names` [vms], those on `node`, those with names `after` this one, at most `most` (500).
                      Answers {vms, more, states, owed, nodes, unmanaged}. `more`: continue after this name; null at the end.
                      `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are only filled if
-                     `most` is 0.
+                     `most` is 0. With one name and `explain`: true, it answers {candidates} too: the obstacle of each node.
     status           answers the status. With `table`: true it answers {table} instead: the text of `corolistener -l`, or null
                      if there is more to say than the table
 
@@ -74,6 +74,19 @@ Services for programs (docs/client.md). An event is a frame without an id: {"eve
 
     subscribe        if wanted name, and voter: false. Events follow. Answers {voter}
     services         answers {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
+    bind             port, and if wanted name. Messages follow: {"event": "MESSAGES", port, node, uid, data: [base64, ...]}
+    unbind           port
+    listeners        port; answers {nodes}
+    flush            answers when the ring has delivered the session's messages, or with the reason why one was refused
+    barrier          name, and if wanted count and timeout_ms; answers {nodes}
+    quorum-device    admin, like the next three; answers {device}: null, or {name, votes, alive, voting, members}
+    quorum-device-register    name, and if wanted votes
+    quorum-device-poll        alive (true, false); answers {counted}
+    quorum-device-unregister  takes nothing
+
+A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If it is refused, the
+event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
+The frame {"cancel": ID} ends a request that still waits, as the end of the connection would. Then that request has no answer.
 """
 
 from __future__ import annotations
@@ -93,8 +106,14 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 MOST = 1 << 20
 """Bytes of JSON in one frame."""
+PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
+"""The highest port, and the bytes of one message."""
+CLIENT_MOST = 96 * 1024
+"""Bytes of JSON in a frame to the client socket: enough for the longest message in base64."""
+RING_S = 60.0
+"""Seconds that `bind`, `unbind` and `flush` wait for the ring, which stands still while the membership changes."""
 QUEUED = 128
-"""Frames that wait for a client that does not read, before it is disconnected."""
+"""Events that wait for a client that does not read, before it is disconnected."""
 RUN_DIRECTORY = "/run/corolistener"
 CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
@@ -106,6 +125,15 @@ VERBS = {
     "may-start": CLIENT,
     "subscribe": CLIENT,
     "services": CLIENT,
+    "bind": CLIENT,
+    "unbind": CLIENT,
+    "listeners": CLIENT,
+    "flush": CLIENT,
+    "barrier": CLIENT,
+    "quorum-device": ADMIN,
+    "quorum-device-register": ADMIN,
+    "quorum-device-poll": ADMIN,
+    "quorum-device-unregister": ADMIN,
     "config-push": ADMIN,
     "config-revert": ADMIN,
     "node-add": ADMIN,
@@ -135,7 +163,9 @@ VERBS = {
     "reload": ADMIN,
     "debug": ADMIN,
 }
-"""The socket each verb needs; what CLIENT allows, ADMIN allows too."""
+"""The socket each verb needs; what CLIENT allows, ADMIN allows too, except CLIENT_ONLY."""
+CLIENT_ONLY = ("subscribe", "bind", "unbind")
+"""Events and messages do not use the admin socket, because it has few places and no limit of time."""
 PROGRESS = {
     "offered": ("version",),
     "stored": ("node", "members"),
@@ -158,9 +188,14 @@ class FrameError(CorolistenerError):
         super().__init__(why)
 
 
+def json_of(value: Mapping[str, Any]) -> bytes:
+    """The JSON of an object, without spaces."""
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
 def encode(frame: Mapping[str, Any]) -> bytes:
     """The bytes of a frame. Raises FrameError if it is longer than MOST."""
-    body = json.dumps(frame, separators=(",", ":")).encode()
+    body = json_of(frame)
     if len(body) > MOST:
         raise FrameError(f"a frame of {len(body)} bytes; at most {MOST} are allowed")
     return LENGTH.pack(len(body)) + body
@@ -184,6 +219,11 @@ class Decoder:
     def __init__(self, most: int = MOST) -> None:
         self._held, self._most = bytearray(), most
 
+    @property
+    def held(self) -> int:
+        """The number of bytes that were fed and are in no returned frame."""
+        return len(self._held)
+
     def feed(self, data: bytes) -> Iterator[Frame]:
         """The frames that `data` completes, to be taken to the end. Raises FrameError at the first that is none; unless that
         `ends` everything, feed(b"") goes on with the next."""
@@ -202,7 +242,7 @@ class Decoder:
 
 def _object(body: bytes) -> Frame:
     try:
-        value = json.loads(body, parse_int=_whole)
+        value = _JSON.decode(body.decode())
     except (ValueError, RecursionError) as error:
         raise FrameError(f"not JSON: {error}") from None
     if not isinstance(value, dict):
@@ -213,6 +253,9 @@ def _object(body: bytes) -> Frame:
 def _whole(digits: str) -> int | float:
     """A whole number; one of absurd length becomes what no verb takes, so that its request is refused and not unreadable."""
     return float("inf") if len(digits) > DIGITS_MOST else int(digits)
+
+
+_JSON = json.JSONDecoder(parse_int=_whole)
 
 
 def request_of(frame: Frame) -> tuple[int, str, Frame]:

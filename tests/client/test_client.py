@@ -54,12 +54,9 @@ def test_status(run_dir: str) -> None:
         assert daemon.status() == STATUS
 
 
-def test_a_request_that_cannot_be_read_is_refused_though_its_answer_has_no_id(run_dir: str) -> None:
-    with corolistener.client.connect(run_dir=run_dir) as daemon:
-        daemon._last = 2**53
-        with pytest.raises(RequestRefused) as found:
-            daemon.status()
-        assert found.value.code == "bad-frame"
+def test_an_error_without_an_id_ends_the_session_with_its_text(run_dir: str) -> None:
+    with corolistener.client.connect(run_dir=run_dir) as daemon, pytest.raises(ClientError, match="bytes is announced"):
+        daemon.request("vms", {"after": "x" * 100_000})
 
 
 def test_a_request_with_progress(run_dir: str, handler: Told) -> None:

@@ -16,7 +16,9 @@ from typing import Any
 import pytest
 
 import corolistener
-from corolistener.daemon.control import CONNECTIONS, REQUESTS, ControlServer
+from corolistener.daemon.budgets import ADMINS
+from corolistener.daemon.connection import REQUESTS
+from corolistener.daemon.control import ControlServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire.control import ADMIN, CLIENT, QUEUED, Decoder, encode
 from daemon.serving import STATUS, Told, serving
@@ -267,7 +269,8 @@ def test_a_slow_client_that_reads_in_time_gets_everything_in_order(run_dir: Path
     numbers, decoder = [], client.decoder
     while len(numbers) < 101:
         for frame in decoder.feed(client.socket.recv(4096)):
-            numbers.append(frame["progress"]["number"] if "progress" in frame else "done")
+            if "event" not in frame:
+                numbers.append(frame["progress"]["number"] if "progress" in frame else "done")
     assert numbers == [*range(100), "done"]
 
 
@@ -303,18 +306,20 @@ def test_too_many_unanswered_requests_are_refused(run_dir: Path, handler: Told) 
 
 
 def test_one_connection_too_many_is_hung_up_on(run_dir: Path, handler: Told) -> None:
-    clients = [Raw(run_dir / CLIENT) for _ in range(CONNECTIONS)]
+    clients = [Raw(run_dir / ADMIN) for _ in range(ADMINS.places)]
     clients[-1].send({"id": 1, "verb": "status"})
     assert clients[-1].receive()["id"] == 1
-    assert Raw(run_dir / CLIENT).hung_up()
+    surplus = Raw(run_dir / ADMIN)
+    assert surplus.receive()["error"]["code"] == "full"
+    assert surplus.hung_up()
     assert [note[0] for note in handler.notes] == ["control-full"]
     clients.pop().socket.close()
 
     def admitted() -> bool:
-        late = Raw(run_dir / CLIENT)
+        late = Raw(run_dir / ADMIN)
         try:
             late.send({"id": 1, "verb": "status"})
-            return bool(late.receive())
+            return "ok" in late.receive()
         except OSError:
             return False
 

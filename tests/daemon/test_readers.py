@@ -12,11 +12,14 @@ from typing import Any
 import pytest
 
 from corolistener.client.session import Client
-from corolistener.daemon.readers import FRAME_MOST, PLACES, PLACES_EACH, REST, SNAPSHOT_S, Readers
+from corolistener.daemon.budgets import READERS, SNAPSHOT_S
+from corolistener.daemon.turns import SAVED_S, Turns
 from corolistener.wire.control import ADMIN, CLIENT
 from daemon.serving import STATUS, Told, serving
 
 NOBODY, OTHER = 65534, 65533
+PLACES, PLACES_EACH, HELD = 64, 32, 1 << 20
+"""Smaller limits than the real ones, which take seconds to fill."""
 VMS: dict[str, Any] = {"vms": [{"name": f"vm{number}" * 20} for number in range(500)], "more": None}
 ASKERS = """
 import sys, socket
@@ -66,7 +69,8 @@ def run_dir(handler: Told) -> Iterator[Path]:
     """A directory that every user may enter. Only root may enter pytest's own directories."""
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
-        with serving(f"{directory}/run", handler):
+        with serving(f"{directory}/run", handler) as server:
+            server.budgets[READERS].limits = READERS._replace(places=PLACES, places_each=PLACES_EACH, held=HELD)
             yield Path(directory, "run")
 
 
@@ -135,7 +139,7 @@ import socket, struct
 client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
 client.settimeout(60)
 client.connect({str(run_dir / CLIENT)!r})
-client.sendall(struct.pack(">I", {FRAME_MOST} + 1))
+client.sendall(struct.pack(">I", {READERS.frame} + 1))
 print(client.recv(1000)[4:].decode())
 try:
     print(client.recv(10) == b"")
@@ -168,34 +172,31 @@ print([each["id"] for each in found] == list(range(40)), sum("ok" in each for ea
     assert done.stdout == "True 20\n", done.stderr
 
 
-class Asker:
-    """A reader that only sends requests."""
-
-    uid, since, busy = NOBODY, 0.0, False
-
-    def __init__(self) -> None:
-        self.asked = asyncio.Event()
-
-    def turn(self) -> None:
-        self.asked.set()
-
-    def hang_up(self) -> None:
-        raise AssertionError
+def test_unfinished_requests_take_limited_memory(run_dir: Path, handler: Told) -> None:
+    program = f"""
+import select, socket, struct
+clients = [socket.socket(socket.AF_UNIX) for _ in range(20)]
+for client in clients:
+    client.connect({str(run_dir / CLIENT)!r})
+    client.sendall(struct.pack(">I", 90_001) + b" " * 90_000)
+while len(clients) > {HELD} // 90_000:
+    clients.remove(select.select(clients, [], [])[0][0])
+"""
+    subprocess.run([sys.executable, "-c", program], user=NOBODY, group=0, check=True, timeout=100)
+    assert {code for code, _ in handler.notes} == {"control-slow"}
 
 
 @pytest.mark.parametrize("waiting", [True, False])
 def test_after_a_long_turn_readers_rest_whether_or_not_one_was_waiting(waiting: bool) -> None:
     async def story() -> None:
-        readers, asker, took = Readers(lambda code, fields: None), Asker(), 0.02
-        assert readers.admit(asker)
+        turns, asked, took = Turns(READERS.share), asyncio.Event(), 0.02
         if waiting:
-            readers.ready(asker)
+            turns.add(asked.set)
         began = asyncio.get_running_loop().time()
-        readers.rest(took)
+        turns.charge(took)
         if not waiting:
-            readers.ready(asker)
-        await asker.asked.wait()
-        readers.close()
-        assert asyncio.get_running_loop().time() >= began + REST * took
+            turns.add(asked.set)
+        await asked.wait()
+        assert asyncio.get_running_loop().time() >= began + 9 * took - SAVED_S
 
     asyncio.run(story())

@@ -1,5 +1,6 @@
 """Many connections of one program to the daemon's sockets: every request must get one clear answer in time."""
 
+import contextlib
 import os
 import selectors
 import socket
@@ -13,8 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from corolistener.client import connect_admin
-from corolistener.daemon.readers import FRAME_MOST
-from corolistener.wire.control import ADMIN, CLIENT, MOST, Decoder
+from corolistener.wire.control import ADMIN, CLIENT, CLIENT_MOST, MOST, Decoder, FrameError, request_of
 
 from .model import Model, Sent
 
@@ -78,6 +78,8 @@ class Line:
     torn: bool = False
     since: float = field(default_factory=time.monotonic)
     last: bytes = b""
+    open: dict[int, bytes] = field(default_factory=dict)
+    """For the report: the requests that have a readable id and no answer."""
 
 
 class Asker:
@@ -143,9 +145,11 @@ class Asker:
     def _ask(self, line: Line) -> None:
         self._numbers += 1
         self.sent += 1
-        sent = self.model.request(self._numbers, FRAME_MOST if line.who == "reader" else MOST, line.who == "admin")
+        sent = self.model.request(self._numbers, MOST if line.who == "admin" else CLIENT_MOST, line.who == "admin")
         line.since = time.monotonic() if not line.waits else line.since
         line.waits, line.ends, line.last = line.waits + sent.answered, sent.ends, sent.data
+        with contextlib.suppress(FrameError):
+            line.open.update((request_of(frame)[0], sent.data) for frame in Decoder().feed(sent.data))
         line.torn = not sent.answered
         line.unsent = sent.data
         self._flush(line, sent)
@@ -185,6 +189,7 @@ class Asker:
 
     def _judge(self, line: Line, frame: dict[str, Any]) -> None:
         line.waits -= 1
+        line.open.pop(frame["id"], None)
         self.answered += 1
         line.since, took = time.monotonic(), time.monotonic() - line.since
         self.slowest_s = max(self.slowest_s, took)
@@ -201,7 +206,8 @@ class Asker:
     def _late(self) -> None:
         for line in self._lines:
             if line.waits and time.monotonic() > line.since + LATE_S:
-                raise Wrong(f"{line.who}: {line.waits} requests not answered for {LATE_S:g} s, the last: {_shown(line.last)}")
+                which = ", ".join(map(_shown, line.open.values() or [line.last]))
+                raise Wrong(f"{line.who}: {line.waits} requests not answered for {LATE_S:g} s: {which}")
 
     def _status(self) -> None:
         """Check that the core still decides: the lease is valid, and requests are answered."""

@@ -38,6 +38,15 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "status": ({},),
     "subscribe": ({"name": "fuzz", "voter": False},),
     "services": ({},),
+    "bind": ({"port": 200, "name": "fuzz"},),
+    "unbind": ({"port": 200},),
+    "listeners": ({"port": 200},),
+    "flush": ({},),
+    "barrier": ({"name": "fuzz", "count": 1, "timeout_ms": 50},),
+    "quorum-device": ({},),
+    "quorum-device-register": ({"name": "fuzz", "votes": 1},),
+    "quorum-device-poll": ({"alive": False},),
+    "quorum-device-unregister": ({},),
     "vms": ({}, {"names": ["web", "db"]}, {"node": 1, "after": "a", "most": 7}, {"most": 0}),
     "plan": ({"lose": [2]}, {"drain": 2}),
     "may-start": ({"vm": "fuzz"}, {"vm": "fuzz", "uuid": "6a0b8c1e-0000-4000-8000-000000000001", "disks": ["/a", "/b"]}),
@@ -77,8 +86,8 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "debug": ({"room": "fuzz", "level": "info"},),
 }
 """Valid arguments by verb. The daemon's rules refuse these requests, or the requests change little."""
-SELDOM = {"journal-dump": 0.02, "panic": 0.1}
-"""Verbs that are drawn less often: one writes a file, the other blocks the requests of other verbs."""
+SELDOM = {**{verb: 0.1 for verb in VALID if verb.startswith("quorum-device")}, "journal-dump": 0.02, "panic": 0.1}
+"""Verbs that are drawn less often: they connect to corosync, write a file, or block the requests of other verbs."""
 
 
 class Raw(NamedTuple):
@@ -207,6 +216,8 @@ class Model:
         while not admin and VERBS[valid["verb"]] == ADMIN and self.dice.random() < 0.8:
             valid = self.valid(number)
         body: bytes = self.dice.choices(ways, weights)[0](valid)
+        if _may_wait(body):
+            body = written({"id": number, "verb": "barrier"})
         if len(body) > most:
             return Sent(LENGTH.pack(len(body)) + body, ends=True)
         match self.dice.randrange(400):
@@ -307,6 +318,11 @@ class Model:
     def _object(self, frame: dict[str, Any]) -> dict[str, Any]:
         inside: dict[str, Any] = self.dice.choice((frame, frame["args"], frame["args"]))
         return inside
+
+
+def _may_wait(body: bytes) -> bool:
+    """Whether a barrier has lost both its count and its timeout. It may be valid then, and rightly wait for ever."""
+    return b'"barrier"' in body and b'"count":1,' not in body and b'"timeout_ms":50}' not in body
 
 
 def _places(value: Any) -> Iterator[tuple[Any, Any]]:

@@ -40,7 +40,7 @@ while True:
             pass
         except OSError:
             there.remove(client)
-    time.sleep(0.005)
+    time.sleep(0.005 if asks else 0.2)
 """
 MEMORY_MIB = 60
 """The daemon's memory must not grow by more than this."""
@@ -60,13 +60,13 @@ def resident_mib(node: Node) -> int:
 
 
 def test_readers_take_nothing_from_the_decision(make_cluster: MakeCluster) -> None:
-    """60 connections that ask, 40 that never read, 140 idle ones, on the master. Each kind alone used to do harm."""
+    """60 connections that ask, 40 that never read, 1,400 idle ones, on the master. Each kind alone used to do harm."""
     cluster = make_cluster(daemons=True, settings={**FENCING, "control": {"group": "nogroup"}}, **CALM)
     n1 = cluster.node(1)
     settled(cluster, n1)
     before = resident_mib(n1)
-    crowds = [crowd(n1, 60, 1, True), crowd(n1, 40, 20, False), crowd(n1, 140, 0, False)]
-    wait_for(lambda: noted(n1, "control-full"), "their places are taken", 60)
+    crowds = [crowd(n1, 60, 1, True), crowd(n1, 40, 20, False), crowd(n1, 700, 0, False), crowd(n1, 700, 0, False)]
+    wait_for(lambda: noted(n1, "control-full"), "their places are taken", 120)
     end = time.monotonic() + LONG_S
     while time.monotonic() < end:
         assert status(n1)["lease"]["valid"]

@@ -1,0 +1,134 @@
+"""The client for asyncio. It has the methods of corolistener.client.Client as coroutines, with the same results and errors.
+
+    from corolistener.client import aio
+
+    async with await aio.connect() as cluster:
+        await cluster.subscribe(voter=False)
+        async for event in cluster.events():
+            print(event, await cluster.quorate())
+
+Several tasks may use one session, with at most 16 requests at a time. Cancelling a call loses no event and no message.
+A cancelled barrier() leaves the barrier; any other cancelled request may still take effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self
+
+from corolistener.client import calls
+from corolistener.client.link import AGAIN_S, SILENCE_S, Link
+from corolistener.client.records import Event
+from corolistener.wire.control import ADMIN, CLIENT, RUN_DIRECTORY
+
+if TYPE_CHECKING:
+    from corolistener.client.link import Steps, T
+
+__all__ = ["Client", "connect", "connect_admin"]
+P = ParamSpec("P")
+
+
+async def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
+    """Return a session on the client socket, like corolistener.client.connect. Raises ClientError."""
+    return await _connected(Link(f"{run_dir}/{CLIENT}", timeout_s, name))
+
+
+async def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
+    """Return a session on the admin socket, like corolistener.client.connect_admin. Raises ClientError."""
+    return await _connected(Link(f"{run_dir}/{ADMIN}", timeout_s, None))
+
+
+async def _connected(link: Link) -> Client:
+    end = time.monotonic() + link.timeout_s
+    while not link.connect(end):  # noqa: ASYNC110 - the kernel does not report room in a listener's queue
+        await asyncio.sleep(AGAIN_S)
+    return Client(link)
+
+
+def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
+    """Return the coroutine method that runs a call to its end."""
+
+    async def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        await asyncio.sleep(0)  # a loop over calls that never wait must not starve other tasks
+        steps = call(self._link, *args, **kwargs)
+        try:
+            while True:
+                await self._wait(next(steps))
+        except StopIteration as done:
+            result: T = done.value
+            return result
+        finally:
+            steps.close()
+
+    calls.describe(method, call)
+    return method
+
+
+class Client:
+    """A session from connect() or connect_admin(), and an asynchronous context manager. It belongs to one event loop."""
+
+    def __init__(self, link: Link) -> None:
+        self._link, self._loop = link, asyncio.get_running_loop()
+        self._ready: asyncio.Future[None] | None = None
+        link.changed = self._wake  # one task may read the answer that another task waits for
+
+    async def _wait(self, end: float | None) -> None:
+        if self._ready is None:
+            self._ready = self._loop.create_future()
+            self._loop.add_reader(self._link.socket.fileno(), self._wake)
+        if self._link.unsent:
+            self._loop.add_writer(self._link.socket.fileno(), self._wake)
+        await asyncio.wait([self._ready], timeout=None if end is None else end - time.monotonic())
+
+    def _wake(self) -> None:
+        if self._ready is not None:
+            self._loop.remove_reader(self._link.socket.fileno())
+            self._loop.remove_writer(self._link.socket.fileno())
+            self._ready.set_result(None)
+            self._ready = None
+
+    status = _awaited(calls.status)
+    info = _awaited(calls.info)
+    quorate = _awaited(calls.quorate)
+    nodes = _awaited(calls.nodes)
+    node = _awaited(calls.node)
+    subscribe = _awaited(calls.subscribe)
+    next_event = _awaited(calls.next_event)
+    reply_shutdown = _awaited(calls.reply_shutdown)
+    bind = _awaited(calls.bind)
+    unbind = _awaited(calls.unbind)
+    listeners = _awaited(calls.listeners)
+    is_listening = _awaited(calls.is_listening)
+    send = _awaited(calls.send)
+    flush = _awaited(calls.flush)
+    receive = _awaited(calls.receive)
+    barrier = _awaited(calls.barrier)
+    register_quorum_device = _awaited(calls.register_quorum_device)
+    poll_quorum_device = _awaited(calls.poll_quorum_device)
+    unregister_quorum_device = _awaited(calls.unregister_quorum_device)
+    quorum_device = _awaited(calls.quorum_device)
+    set_expected = _awaited(calls.set_expected)
+    set_votes = _awaited(calls.set_votes)
+    kill = _awaited(calls.kill)
+    leave = _awaited(calls.leave)
+    reload = _awaited(calls.reload)
+    set_debug = _awaited(calls.set_debug)
+    request = _awaited(calls.request)
+    close = _awaited(calls.close)
+
+    async def events(self, timeout: float | None = None, messages: bool = False) -> AsyncIterator[Event]:  # noqa: ASYNC109
+        """Yield the results of next_event(), until nothing has come for `timeout` seconds; by default for ever."""
+        while (event := await self.next_event(timeout, messages)) is not None:
+            yield event
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, error: object, *_: object) -> None:
+        try:
+            if error is None:
+                await self.close()
+        finally:
+            self._link.close()

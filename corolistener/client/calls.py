@@ -1,0 +1,329 @@
+"""The calls of the library. Each is written once, as a generator (client/link), and becomes a method of both clients."""
+
+from __future__ import annotations
+
+import binascii
+import functools
+from collections import deque
+
+from corolistener.client.link import Link
+from corolistener.client.records import Event, Info, Message, Node, QuorumDevice
+from corolistener.errors import RequestRefused
+from corolistener.wire.control import LENGTH, MESSAGE_MOST, PORT_MOST, RING_S, FrameError, encode
+
+TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    from corolistener.client.link import Steps
+
+
+def describe(method: Callable[..., object], call: Callable[..., object]) -> None:
+    """Give a method the name, docstring and signature of its call, for help()."""
+    call.__annotations__.pop("self", None)
+    if (result := call.__annotations__["return"]).startswith("Steps["):
+        call.__annotations__["return"] = result.removeprefix("Steps[").removesuffix("]")
+    functools.update_wrapper(method, call)
+
+
+def _ask(
+    link: Link,
+    verb: str,
+    args: dict[str, Any],
+    takes_s: float | None = 0,
+    on_progress: Callable[[dict[str, Any]], None] | None = None,
+) -> Steps[dict[str, Any]]:
+    """Send a request and return its answer. `takes_s`: how long the daemon may need besides the timeout; None for no limit."""
+    number = link.last_id = link.last_id + 1
+    try:
+        link.unsent += encode({"id": number, "verb": verb, "args": args})
+    except FrameError as error:
+        raise link.fail(str(error)) from None
+    if takes_s is not None and link.unflushed:  # the request is behind messages, which may wait for the ring
+        takes_s += RING_S
+    frames = link.answers[number] = deque()
+    try:
+        while True:
+            yield from link.require(lambda: frames, None if takes_s is None else takes_s + link.timeout_s)
+            match frames.popleft():
+                case {"progress": progress}:
+                    if on_progress:
+                        on_progress(progress)
+                case {"ok": dict() as ok}:
+                    return ok
+                case {"error": dict() as refusal}:
+                    raise RequestRefused(str(refusal.get("code", "")), str(refusal.get("text", "")))
+                case _:
+                    raise link.fail("an answer that is neither ok nor error")
+    finally:
+        del link.answers[number]
+
+
+def _id(link: Link, which: int | str) -> Steps[int]:
+    return which if type(which) is int else (yield from node(link, which)).id
+
+
+def request(
+    self: Link, verb: str, args: dict[str, Any] | None = None, on_progress: Callable[[dict[str, Any]], None] | None = None
+) -> Steps[dict[str, Any]]:
+    """Send any request of corolistener.wire.control, and return its answer. `on_progress` gets each progress report."""
+    return _ask(self, verb, args or {}, 0, on_progress)
+
+
+# Questions
+
+
+def status(self: Link) -> Steps[dict[str, Any]]:
+    """Return what `corolistener status --json` prints. corolistener-json(7) describes the keys."""
+    return _ask(self, "status", {})
+
+
+def info(self: Link) -> Steps[Info]:
+    """Return the cluster's name, votes and flags, and this node's id. In libcman: cman_get_cluster, cman_get_extra_info."""
+    return Info(**(yield from _ask(self, "info", {})))
+
+
+def quorate(self: Link) -> Steps[bool]:
+    """Return whether this node has quorum. In libcman: cman_is_quorate."""
+    return (yield from info(self)).quorate
+
+
+def nodes(self: Link) -> Steps[list[Node]]:
+    """Return all nodes that are configured or were seen, and the quorum device. In libcman: cman_get_nodes."""
+    return [Node(**each) for each in (yield from _ask(self, "nodes", {}))["nodes"]]
+
+
+def node(self: Link, node: int | str | None = None) -> Steps[Node]:
+    """Return the node with this id or name; by default this node. Refusal: no-such-node. In libcman: cman_get_node."""
+    wanted = (yield from info(self)).node if node is None else node
+    known = yield from nodes(self)
+    for each in known:
+        if wanted in (each.id, each.name):
+            return each
+    raise RequestRefused("no-such-node", f"no node {node!r}; there are: {', '.join(n.name or str(n.id) for n in known)}")
+
+
+# Events
+
+
+def subscribe(self: Link, voter: bool = True) -> Steps[None]:
+    """Ask for events from now on. Only the first call has an effect. In libcman: cman_start_notification.
+
+    A voter must answer each TryShutdown with reply_shutdown(): its silence keeps this node from leaving.
+    """
+    if not self.subscribed:
+        yield from _ask(self, "subscribe", {"name": self.name, "voter": voter})
+        self.subscribed = True
+
+
+def next_event(self: Link, timeout: float | None = None, messages: bool = False) -> Steps[Event | None]:
+    """Return the next event, or None after `timeout` seconds. Subscribes as a voter, unless subscribe() was called.
+
+    With `messages`, a Message counts as an event, and both come in the order of their arrival.
+    """
+    yield from subscribe(self)
+    if not (yield from self.arrival(self.waiting if messages else lambda: self.events, timeout)):
+        return None
+    return self.take(None if messages else self.events)
+
+
+def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | None = 0) -> Steps[int]:
+    """Call `callback` with each event and message that has arrived, and return their number. In libcman: cman_dispatch.
+
+    Waits up to `timeout` seconds for the first; None for no limit. The callback may call every method. Does not subscribe.
+    """
+    yield from self.arrival(self.waiting, timeout)
+    count, most = 0, self.waiting()
+    while count < most and self.waiting():
+        count += 1
+        callback(self.take())
+    return count
+
+
+def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
+    """Answer a TryShutdown. The operator sees `reason`. Returns False if the vote is over, or has this session's answer.
+
+    Refusal: not-a-voter. In libcman: cman_replyto_shutdown.
+    """
+    return bool((yield from _ask(self, "reply-shutdown", {"yes": bool(yes), "reason": reason}))["counted"])
+
+
+# Ports
+
+
+def bind(self: Link, port: int) -> Steps[None]:
+    """Listen on a port (1 to 255) until unbind() or the end of the session. Returns when the ring has announced it.
+
+    Refusals: address-in-use, disallowed, no-corosync, timeout (60 s). In libcman: cman_start_recv_data.
+    """
+    yield from _ask(self, "bind", {"port": port, "name": self.name}, RING_S)
+
+
+def unbind(self: Link, port: int) -> Steps[None]:
+    """Stop listening on a port. Refusals: not-bound, no-corosync, timeout (60 s). In libcman: cman_end_recv_data."""
+    yield from _ask(self, "unbind", {"port": port}, RING_S)
+
+
+def listeners(self: Link, port: int) -> Steps[list[int]]:
+    """Return the ids of the members on which a program listens on this port. Refusal: no-corosync."""
+    return list((yield from _ask(self, "listeners", {"port": port}, RING_S))["nodes"])
+
+
+def is_listening(self: Link, node: int | str, port: int) -> Steps[bool]:
+    """Return whether a program on this node (id or name) listens on this port. In libcman: cman_is_listening.
+
+    Refusals: no-such-node (for a name), no-corosync.
+    """
+    return (yield from _id(self, node)) in (yield from listeners(self, port))
+
+
+def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> Steps[None]:
+    """Send up to 65,536 bytes to the listeners on `port` of all members, this node included, or of one `node` (id or name).
+
+    All listeners get messages in the same order. The sender need not listen. A node without a listener drops the message.
+    Returns when the daemon's socket has the message, and waits while the ring is busy; flush() waits for the delivery.
+    Refusals: bad-request, no-such-node (for a name), and those of flush() for an earlier message. In libcman: cman_send_data.
+    """
+    if type(port) is not int or not 1 <= port <= PORT_MOST:
+        raise RequestRefused("bad-request", f"port: expected a whole number from 1 to {PORT_MOST}, found {port!r}")
+    if not isinstance(data, (bytes, bytearray)):
+        raise RequestRefused("bad-request", f"data: expected bytes, found {type(data).__name__}; encode it first")
+    if len(data) > MESSAGE_MOST:
+        raise RequestRefused("bad-request", f"data: {len(data)} bytes; a message has at most {MESSAGE_MOST}")
+    if self.refused:
+        yield from flush(self)
+    to = b"null" if node is None else b"%d" % (yield from _id(self, node))
+    body = b'{"send":%d,"node":%b,"data":"%b"}' % (port, to, binascii.b2a_base64(data, newline=False))  # faster than json
+    self.unsent += LENGTH.pack(len(body)) + body
+    self.unflushed = True
+    yield from self.require(lambda: not self.unsent, RING_S + self.timeout_s)
+
+
+def flush(self: Link) -> Steps[None]:
+    """Wait until the ring has delivered all messages of this session. That does not show that a program has read them.
+
+    Refusals: disallowed, no-corosync, busy, not-permitted (admin session), timeout (60 s). After a refusal, each message since
+    the last flush() may or may not have been delivered.
+    """
+    self.unflushed = False
+    try:
+        yield from _ask(self, "flush", {}, RING_S)
+    finally:
+        self.refused = False
+
+
+def receive(self: Link, timeout: float | None = None) -> Steps[Message | None]:
+    """Return the next message for a port of this session, or None after `timeout` seconds. Events stay in their queue."""
+    if not (yield from self.arrival(lambda: self.messages, timeout)):
+        return None
+    message = self.take(self.messages)
+    assert isinstance(message, Message)
+    return message
+
+
+def barrier(self: Link, name: str, count: int | None = None, timeout: float | None = None) -> Steps[list[int]]:
+    """Wait until programs on `count` members (default: all) wait at the barrier `name`. Returns the ids of these nodes.
+
+    `timeout` is in seconds. A name has at most 64 bytes, and can be used again. In libcman: cman_barrier_wait.
+    Refusals: member-lost, timeout, address-in-use (a program on this node waits there), busy, disallowed, no-corosync.
+    """
+    args = {"name": name, "count": count, "timeout_ms": None if timeout is None else round(timeout * 1000)}
+    number = self.last_id + 1
+    try:
+        return list((yield from _ask(self, "barrier", args, None if timeout is None else max(0, timeout)))["nodes"])
+    except GeneratorExit:  # the caller was interrupted or cancelled: the other nodes must not count this node
+        self.cancel(number)
+        raise
+
+
+def close(self: Link) -> Steps[None]:
+    """End the session, which unbinds its ports. It may be closed more than once.
+
+    If messages were sent since the last flush(), this flushes first, and raises the errors of flush().
+    """
+    try:
+        if self.unflushed and not self.failure:
+            yield from flush(self)
+    finally:
+        self.close()
+
+
+# For the admin socket
+
+
+def register_quorum_device(self: Link, name: str, votes: int | None = None) -> Steps[None]:
+    """Admin: register this node's quorum device. All nodes must use the same name. It votes only after a poll.
+
+    corosync takes the votes from quorum.device.votes in corosync.conf; `votes` is checked against that.
+    Refusals: not-configured, bad-request, address-in-use, no-corosync. In libcman: cman_register_quorum_device.
+    """
+    yield from _ask(self, "quorum-device-register", {"name": name, "votes": votes}, RING_S)
+
+
+def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
+    """Admin: cast or withhold the device's votes. They expire after quorum.device.timeout ms (default 10,000).
+
+    Returns False if the ring has changed since the last poll: then this poll did not count; decide again, and poll again.
+    Never vote on both sides of a split. Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
+    """
+    return bool((yield from _ask(self, "quorum-device-poll", {"alive": alive}, RING_S))["counted"])
+
+
+def unregister_quorum_device(self: Link) -> Steps[None]:
+    """Admin: remove this node's quorum device. Refusals: no-device, no-corosync. In libcman: cman_unregister_quorum_device."""
+    yield from _ask(self, "quorum-device-unregister", {}, RING_S)
+
+
+def quorum_device(self: Link) -> Steps[QuorumDevice | None]:
+    """Admin: return this node's quorum device, or None. Refusal: no-corosync. In libcman: cman_get_quorum_device."""
+    found = (yield from _ask(self, "quorum-device", {}, RING_S))["device"]
+    return None if found is None else QuorumDevice(**found)
+
+
+def set_expected(self: Link, votes: int) -> Steps[int]:
+    """Admin: set the expected votes, like `corolistener expected`. Returns the version of corosync.conf that has them.
+
+    Refusals: bad-request, unsafe, disallowed, and those of a change of corosync.conf. In libcman: cman_set_expected_votes.
+    """
+    return int((yield from _ask(self, "expected", {"votes": votes}, None))["version"])
+
+
+def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
+    """Admin: set the votes of a node (id or name), like `corolistener votes`. Returns the version of corosync.conf.
+
+    Refusals: no-such-node, and those of set_expected(). In libcman: cman_set_votes.
+    """
+    return int((yield from _ask(self, "votes", {"node": (yield from _id(self, node)), "votes": votes}, None))["version"])
+
+
+def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) -> Steps[None]:
+    """Admin: end corosync on a node (id or name), which logs `reason`. This is not fencing. In libcman: cman_kill_node.
+
+    Refusals: no-such-node, no-corosync, and without `forced` unsafe, if it would cost the quorum.
+    """
+    yield from _ask(self, "kill", {"node": (yield from _id(self, node)), "reason": reason, "forced": forced}, RING_S)
+
+
+def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None]:
+    """Admin: ask the voters, then take this node out of the ring, like `corolistener leave`. In libcman: cman_shutdown.
+
+    `removed` also lowers the expected votes. `forced` overrules the voters. Refusals: vetoed, busy, unsafe, disallowed.
+    """
+    yield from _ask(self, "leave", {"removed": removed, "forced": forced}, None)
+
+
+def reload(self: Link) -> Steps[int]:
+    """Admin: give this node's corosync.conf to all members, like `corolistener version -r`. Returns its version.
+
+    It is refused unless its config_version is higher than the version in force. In libcman: cman_set_version.
+    """
+    return int((yield from _ask(self, "reload", {}, None))["version"])
+
+
+def set_debug(self: Link, room: str, level: str) -> Steps[None]:
+    """Admin: set the log level of "core", "daemon" or "corosync" to "debug", "info", "warning" or "error".
+
+    Refusal: bad-request. In libcman: cman_set_debuglog.
+    """
+    yield from _ask(self, "debug", {"room": room, "level": level}, RING_S)

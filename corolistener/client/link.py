@@ -1,0 +1,223 @@
+"""The socket of a session, and what has arrived on it. Nothing here blocks.
+
+A call that must wait is a generator (`Steps`). It yields its deadline on time.monotonic(), or None for no deadline. Its driver
+continues it when the socket is ready or the deadline has come. client/session and client/aio are the two drivers.
+"""
+
+from __future__ import annotations
+
+import binascii
+import os
+import select
+import socket
+import sys
+import time
+from collections import deque
+
+from corolistener.client.records import EVENTS, Event, Message, Slow
+from corolistener.errors import CorolistenerError
+from corolistener.wire.control import Decoder, FrameError, encode
+
+TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+    from typing import Any, TypeVar
+
+    T = TypeVar("T")
+    Steps = Generator[float | None, None, T]
+
+SILENCE_S = 5.0
+"""Default timeout in seconds: a daemon that does not answer for this long counts as stuck."""
+AGAIN_S = 0.01
+"""Seconds between two attempts to connect while the daemon's queue of connections is full."""
+READ, READS = 1 << 16, 16
+KEPT_MOST, KEPT_COST = 256 << 20, 400
+"""Bytes of events and messages that wait for the program, and the bytes that each needs besides its data."""
+
+
+class ClientError(CorolistenerError):
+    """The daemon cannot be reached, or its answer is not valid. The session has ended. `why` is the reason, for people."""
+
+    def __init__(self, why: str) -> None:
+        self.why = why
+        super().__init__(why)
+
+
+class Link:
+    """`changed` is called after data was read or written, and before the socket is closed."""
+
+    def __init__(self, path: str, timeout_s: float, name: str | None) -> None:
+        self.path, self.timeout_s = path, timeout_s
+        self.name = name or ascii(os.path.basename(sys.argv[0]).lstrip("-"))[1:-1][:64] or "python"
+        self.changed: Callable[[], None] = lambda: None
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self.socket.setblocking(False)
+        self.unsent = bytearray()
+        self.last_id = 0
+        self.answers: dict[int, deque[dict[str, Any]]] = {}
+        """The frames for each request that still waits."""
+        self.events: deque[tuple[int, Event]] = deque()
+        self.messages: deque[tuple[int, Event]] = deque()
+        """Both with the number of their frame, which gives their common order."""
+        self.subscribed = self.unflushed = self.refused = False
+        self.failure = ""
+        self._decoder = Decoder()
+        self._frames = self._kept = 0
+        self._selectable: tuple[select.epoll, int] | None = None
+        self._signalled = False
+
+    def connect(self, end: float) -> bool:
+        """Try to connect; False if the daemon's queue is full and the deadline `end` has not come. Raises ClientError."""
+        try:
+            self.socket.connect(self.path)
+        except OSError as error:
+            if isinstance(error, BlockingIOError) and time.monotonic() < end:
+                return False
+            self.close()
+            raise ClientError(_explain(self.path, error)) from None
+        return True
+
+    def cancel(self, number: int) -> None:
+        """Ask the daemon to end a request without an answer."""
+        self.unsent += encode({"cancel": number})
+        self._exchange()
+
+    def until(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
+        """Read and write until `condition` holds; False after `timeout_s` seconds. Raises ClientError."""
+        end = None if timeout_s is None else time.monotonic() + timeout_s
+        while not condition():
+            self._exchange()
+            if condition():
+                break
+            if self.failure:
+                raise ClientError(self.failure)
+            if end is not None and time.monotonic() >= end:
+                return False
+            yield end
+        return True
+
+    def require(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[None]:
+        """The same, but a timeout ends the session. Raises ClientError."""
+        if not (yield from self.until(condition, timeout_s)):
+            raise self.fail(f"the daemon says nothing for {timeout_s:g} s")
+
+    def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
+        """Like until(), but also wait for the rest of a frame that has begun: it has made fileno() readable."""
+        if not (yield from self.until(condition, timeout_s)) and self._decoder.held:
+            begun = self._frames
+            yield from self.until(lambda: self._frames > begun, self.timeout_s)
+        return bool(condition())
+
+    def _exchange(self) -> None:
+        if self.failure:
+            return
+        wrote = self._write()
+        if self._read() or wrote:
+            self._signal()
+            self.changed()
+
+    def _write(self) -> bool:
+        try:
+            count = self.socket.send(self.unsent, socket.MSG_NOSIGNAL) if self.unsent else 0
+        except OSError:  # full, or the daemon has hung up: then its last frame has the reason
+            return False
+        del self.unsent[:count]
+        return count > 0
+
+    def _read(self) -> bool:
+        """Read what has arrived, up to READS * READ bytes; False if nothing has."""
+        for count in range(READS):
+            try:
+                if not (data := self.socket.recv(READ)):
+                    raise ConnectionResetError
+                for frame in self._decoder.feed(data):
+                    self._sort(frame)
+            except BlockingIOError:
+                return count > 0
+            except OSError:
+                self.fail("the daemon hung up")
+            except (FrameError, KeyError, TypeError, ValueError) as error:
+                self.fail(f"an invalid frame: {error}")
+            if self.failure:
+                break
+        return True
+
+    def _sort(self, frame: dict[str, Any]) -> None:
+        self._frames += 1
+        match frame.pop("event", None):
+            case None if frame.get("id") is None:  # the daemon could not read a request, or has no room
+                self.fail(str(frame["error"]["text"]))
+            case None:
+                self.answers.get(frame["id"], deque()).append(frame)
+            case "MESSAGES":
+                for data in map(binascii.a2b_base64, frame.pop("data")):
+                    self.messages.append((self._frames, Message(**frame, data=data)))
+                    self._kept += len(data)
+            case "SLOW" if frame["final"]:
+                self.fail("the daemon hung up, because this program read its events and messages too slowly")
+            case "SLOW":
+                self.events.append((self._frames, Slow()))
+            case kind:
+                self.refused |= kind == "SEND_REFUSED"
+                self.events.append((self._frames, EVENTS[kind](**frame) if kind in EVENTS else Event(kind=kind, **frame)))
+        if self._kept + KEPT_COST * self.waiting() > KEPT_MOST:
+            self.fail(f"{self.waiting()} events and messages wait: call receive(), events() or dispatch() more often")
+
+    def waiting(self) -> int:
+        """Return the number of events and messages that wait for the program."""
+        return len(self.events) + len(self.messages)
+
+    def take(self, queue: deque[tuple[int, Event]] | None = None) -> Event:
+        """Remove and return the oldest entry of `queue`, or of both queues."""
+        if queue is None:
+            queue = min(filter(None, (self.events, self.messages)), key=lambda each: each[0][0])
+        _, event = queue.popleft()
+        if isinstance(event, Message):
+            self._kept -= len(event.data)
+        self._signal()
+        return event
+
+    def fileno(self) -> int:
+        """Return an epoll descriptor that watches the socket, and an eventfd for what was read from the socket already."""
+        if self._selectable is None:
+            if self.failure:
+                raise ClientError(self.failure)
+            self._selectable = both, kept = select.epoll(), os.eventfd(0)
+            both.register(self.socket, select.EPOLLIN)
+            both.register(kept, select.EPOLLIN)
+            self._signal()
+        return self._selectable[0].fileno()
+
+    def _signal(self) -> None:
+        if self._selectable is not None and self._signalled != bool(self.failure or self.waiting()):
+            self._signalled = not self._signalled
+            if self._signalled:
+                os.eventfd_write(self._selectable[1], 1)
+            else:
+                os.eventfd_read(self._selectable[1])
+
+    def fail(self, why: str) -> ClientError:
+        """End the session, and return the error. What has arrived can still be taken."""
+        self.failure = self.failure or f"{self.path}: {why}"
+        self.changed()
+        self.socket.close()
+        self._signal()
+        return ClientError(f"{self.path}: {why}")
+
+    def close(self) -> None:
+        """End the session and release its descriptors."""
+        self.fail("the session is closed")
+        if self._selectable is not None:
+            (both, kept), self._selectable = self._selectable, None
+            both.close()
+            os.close(kept)
+
+
+def _explain(path: str, error: OSError) -> str:
+    if isinstance(error, PermissionError):
+        return f"{path}: permission denied; be root, or for what only reads in the group of [control] group"
+    if isinstance(error, FileNotFoundError | ConnectionRefusedError):
+        return f"no daemon at {path}; start it with `systemctl start corolistener`"
+    if isinstance(error, BlockingIOError):
+        return f"{path}: the daemon takes no connection"
+    return f"{path}: {error.strerror or error}"

@@ -1,0 +1,175 @@
+"""What the library returns. `vars(record)` is a dict. A newer daemon may add attributes, and kinds of events."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace  # dataclasses and typing take longer to import than a request takes
+
+
+class Info(SimpleNamespace):
+    """The cluster as this node sees it.
+
+    cluster, node    the cluster's name, and this node's id
+    generation       the sequence number of the ring
+    member, state    whether this node is a member, and its state as in `Node`
+    quorate          whether this node has quorum
+    members          the number of members
+    votes            the votes that are present; `node_votes`: those of this node
+    expected, quorum the votes of the whole cluster, and the votes that quorum needs
+    config_version   the version of corosync.conf; `protocol` and `version`: those of corolistener
+    master           a node id, or None
+    flags            some of "two_node", "disallowed", "shutdown", "panic"
+    disallowed       node ids
+    """
+
+    cluster: str
+    node: int
+    generation: int
+    member: bool
+    state: str
+    quorate: bool
+    members: int
+    votes: int
+    node_votes: int
+    expected: int
+    quorum: int
+    config_version: int
+    protocol: int
+    version: str
+    master: int | None
+    flags: list[str]
+    disallowed: list[int]
+
+
+class Node(SimpleNamespace):
+    """A node, or the quorum device (id 0). It has `id`, `name`, `addresses`, `votes`, `expected`, `priority`, and:
+
+    state            "joining", "member", "dead", "leaving" or "disallowed"
+    incarnation      the generation in which it joined; 0 if it was never seen
+    joined           when it joined, in seconds since 1970, or None
+    leave_reason     why it left, or None
+    role             "master", "slave", "none" or "device"
+    """
+
+    id: int
+    name: str
+    addresses: list[str]
+    votes: int
+    expected: int | None
+    state: str
+    incarnation: int
+    joined: float | None
+    leave_reason: str | None
+    priority: int
+    role: str
+
+
+class QuorumDevice(SimpleNamespace):
+    """This node's quorum device, with `name` and `votes`.
+
+    alive            its last poll is recent
+    voting           its votes count
+    members          the ids of the nodes in the ring that its next poll is about
+    """
+
+    name: str
+    votes: int
+    alive: bool
+    voting: bool
+    members: list[int]
+
+
+class Event(SimpleNamespace):
+    """Something that the daemon reports by itself. Compare `kind`, or use `match` with the subclasses."""
+
+    kind: str
+
+
+class Message(Event):
+    """Kind "MESSAGE": the bytes `data` for `port`, from a program of the user `uid` on `node`."""
+
+    kind = "MESSAGE"
+    port: int
+    node: int
+    uid: int
+    data: bytes
+
+
+class StateChange(Event):
+    """Kind "STATECHANGE": `quorate`, the ring (`generation`) or the `members` have changed.
+
+    `members`, `joined`, `left` and `disallowed` are lists of node ids. A disallowed node is not in `members`.
+    """
+
+    kind = "STATECHANGE"
+    quorate: bool
+    generation: int
+    members: list[int]
+    joined: list[int]
+    left: list[int]
+    disallowed: list[int]
+
+
+class PortOpened(Event):
+    """Kind "PORTOPENED": a program on `node` listens on `port`."""
+
+    kind = "PORTOPENED"
+    node: int
+    port: int
+
+
+class PortClosed(Event):
+    """Kind "PORTCLOSED": the listener on `port` of `node` has unbound it or ended, or that node was lost or is disallowed."""
+
+    kind = "PORTCLOSED"
+    node: int
+    port: int
+
+
+class TryShutdown(Event):
+    """Kind "TRY_SHUTDOWN": this node wants to leave. A voter must call reply_shutdown() within `deadline_ms` milliseconds.
+
+    `forced`: it leaves whatever the answer is. `removed`: the cluster will expect fewer votes.
+    """
+
+    kind = "TRY_SHUTDOWN"
+    forced: bool
+    removed: bool
+    deadline_ms: int
+
+
+class ShutdownCancelled(Event):
+    """Kind "SHUTDOWN_CANCELLED": this node stays, because of `reason`."""
+
+    kind = "SHUTDOWN_CANCELLED"
+    reason: str
+
+
+class ConfigUpdate(Event):
+    """Kind "CONFIG_UPDATE": the cluster has agreed on this `version` of corosync.conf."""
+
+    kind = "CONFIG_UPDATE"
+    version: int
+
+
+class Master(Event):
+    """Kind "MASTER": `node` is the master now; None if there is no master."""
+
+    kind = "MASTER"
+    node: int | None
+
+
+class SendRefused(Event):
+    """Kind "SEND_REFUSED": the daemon has refused a message. The next send() or flush() raises `code` and `reason`."""
+
+    kind = "SEND_REFUSED"
+    code: str
+    reason: str
+
+
+class Slow(Event):
+    """Kind "SLOW": this program reads too slowly, and is half way to being disconnected."""
+
+    kind = "SLOW"
+
+
+EVENTS: dict[str, type[Event]] = {each.kind: each for each in Event.__subclasses__()}

@@ -1,0 +1,159 @@
+"""Limits what clients cost: connections, time of the event loop, memory and log lines (docs/safety.md, rule 6).
+
+There are three classes of clients. Each has a budget of its own, so no class waits behind another one.
+"""
+
+import json
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple, Protocol
+
+from corolistener.daemon.turns import Turns
+from corolistener.wire.control import CLIENT_MOST, MOST, json_of
+
+Frame = dict[str, Any]
+MIB = 1 << 20
+
+
+class Limits(NamedTuple):
+    """The limits of one class of clients."""
+
+    places: int
+    """Connections."""
+    places_each: int
+    """Connections of one user."""
+    share: float
+    """Part of the loop's time."""
+    frame: int
+    """Bytes of one request."""
+    unread: int
+    """Bytes that wait for one client."""
+    held: int
+    """Bytes in the buffers of all clients. An answer that clients share counts once."""
+    evicts: bool = False
+    """Whether a new connection replaces an idle one if there is no room."""
+
+
+ADMINS = Limits(128, 128, 1.0, MOST, 32 * MIB, 128 * MIB)
+"""Root on the admin socket: the command line and libvirt's hook."""
+PROGRAMS = Limits(2048, 2048, 0.25, CLIENT_MOST, 32 * MIB, 64 * MIB)
+"""Root on the client socket."""
+READERS = Limits(2048, 1280, 0.1, CLIENT_MOST, 8 * MIB, 16 * MIB, evicts=True)
+"""All other users."""
+PIECE_COST = 200
+"""Bytes of memory that a queued piece needs besides its content."""
+NOTE_S = 10.0
+"""A class causes at most one log line for each code in this many seconds. It shows how often the code occurred."""
+SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
+SHARED = ("status", "vms", "plan")
+"""Verbs for which all readers get the same answer within SNAPSHOT_S."""
+
+
+class Client(Protocol):
+    """What a budget needs of daemon/connection."""
+
+    uid: int
+
+    @property
+    def busy(self) -> bool: ...
+
+    def drop_slow(self) -> None: ...
+
+    def hang_up(self) -> None: ...
+
+
+class Budget:
+    """All connections of one class. `note` writes to the log. `held`: the bytes in their buffers."""
+
+    def __init__(self, limits: Limits, note: Callable[[str, dict[str, str]], None]) -> None:
+        self.limits, self._note = limits, note
+        self.turns = Turns(limits.share)
+        self.held = 0
+        self._here: dict[Client, None] = {}
+        """All clients. The first has been silent for longest."""
+        self._behind: dict[Client, None] = {}
+        """The clients with data in a buffer, in the same order."""
+        self._users: Counter[int] = Counter()
+        self._sharers: Counter[int] = Counter()
+        """By the id of unsent bytes: the number of queues that contain them."""
+        self._told: dict[str, tuple[float, int]] = {}
+        """By code: the time of its last log line, and how often it occurred since."""
+
+    def note(self, code: str, fields: dict[str, str]) -> None:
+        """Write to the log, at most once in NOTE_S for each code."""
+        last, times = self._told.get(code, (None, 0))
+        now = time.monotonic()
+        if last is not None and now < last + NOTE_S:
+            self._told[code] = last, times + 1
+            return
+        self._told[code] = now, 0
+        self._note(code, {**fields, "times": str(times + 1)} if times else fields)
+
+    def admit(self, client: Client) -> bool:
+        """Add a client; False if there is no room."""
+        own_full = self._users[client.uid] >= self.limits.places_each
+        if own_full or len(self._here) >= self.limits.places:
+            among = (other for other in self._here if not own_full or other.uid == client.uid)
+            idle = next((other for other in among if not other.busy), None) if self.limits.evicts else None
+            self.note("control-full", {"uid": str(client.uid), "connections": str(len(self._here))})
+            if idle is None:
+                return False
+            idle.hang_up()
+        self._here[client] = None
+        self._users[client.uid] += 1
+        return True
+
+    def forget(self, client: Client) -> None:
+        """Remove a client whose connection has ended."""
+        del self._here[client]
+        self._behind.pop(client, None)
+        self._users[client.uid] -= 1
+
+    def active(self, client: Client) -> None:
+        """Record that a client has sent a whole frame, or has read."""
+        for order in (self._here, self._behind):
+            if client in order:
+                order[client] = order.pop(client)
+
+    def count(self, data: bytes, sign: int) -> None:
+        """Record that a queue has taken (`sign` 1) or released (-1) these bytes."""
+        before = self._sharers.pop(id(data), 0)
+        if after := before + sign:
+            self._sharers[id(data)] = after
+        self.held += sign * (PIECE_COST + (0 if before and after else len(data)))
+
+    def check(self, client: Client, behind: bool) -> None:
+        """Record whether a client has data in a buffer. Disconnect the slowest clients while all buffers are too large."""
+        if behind:
+            self._behind[client] = None
+        else:
+            self._behind.pop(client, None)
+        while self.held > self.limits.held and self._behind:
+            next(iter(self._behind)).drop_slow()
+
+    def close(self) -> None:
+        """End all connections."""
+        for client in list(self._here):
+            client.hang_up()
+        self.turns.close()
+
+
+class Snapshots:
+    """Caches answers as JSON for SNAPSHOT_S."""
+
+    def __init__(self) -> None:
+        self._kept: dict[tuple[str, str], tuple[float, bytes]] = {}
+
+    async def answer(self, verb: str, args: Frame, make: Callable[[], Awaitable[Frame]]) -> bytes:
+        """Return the result of `make` as JSON, from the cache if possible. Raises the exceptions of `make`."""
+        key, now = (verb, json.dumps(args, sort_keys=True)), time.monotonic()
+        self._kept = {each: kept for each, kept in self._kept.items() if now < kept[0] + SNAPSHOT_S}
+        if key in self._kept:
+            return self._kept[key][1]
+        text = json_of(await make())
+        if verb in SHARED:
+            while len(self._kept) >= SNAPSHOTS_MOST:
+                del self._kept[next(iter(self._kept))]
+            self._kept[key] = now, text
+        return text

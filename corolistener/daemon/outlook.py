@@ -1,0 +1,61 @@
+"""The part of the core's state that programs see, and the events that follow from a change of it."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from corolistener.core.state import State
+from corolistener.daemon.sessions import Frame
+from corolistener.ids import Instant
+
+
+class Outlook(NamedTuple):
+    """The cluster as this node sees it. The default is a node without corosync."""
+
+    connected: bool = False
+    settled: bool = False
+    """This node knows whether it is disallowed in `ring`."""
+    ring: int = 0
+    quorate: bool = False
+    members: tuple[int, ...] = ()
+    """Without disallowed nodes. A node stays a member while its daemon restarts."""
+    disallowed: tuple[int, ...] = ()
+    master: int | None = None
+    version: int = 0
+    present: tuple[int, ...] = ()
+    """The nodes whose daemon runs."""
+
+
+def outlook_of(s: State, now: Instant, before: Outlook) -> Outlook:
+    """Return the outlook. While a view is being formed, it is the former outlook, but a loss of quorum shows at once."""
+    group, quorate = s.group, s.quorum.quorate
+    if not group.joined:
+        return Outlook(version=before.version)
+    if not (group.settled and s.matched and s.me in group.peers):
+        master = before.master if quorate else None
+        return before._replace(connected=True, settled=False, quorate=before.quorate and quorate, master=master)
+    disallowed = tuple(sorted(node for node, peer in group.peers.items() if peer.disallowed))
+    members = tuple(sorted({*group.peers, *group.pending}.difference(disallowed)))
+    # A daemon that stood still for longer than its lease may be disallowed in the same ring. Its next Hello will show it.
+    stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.valid(now)))
+    master = s.elected.master if quorate else None
+    return Outlook(
+        True, not stale, group.ring.seq, quorate, members, disallowed, master, s.in_force.file.version, group.present
+    )
+
+
+def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
+    """Yield the events for subscribers (docs/client.md)."""
+    if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
+        yield {
+            "event": "STATECHANGE",
+            "quorate": new.quorate,
+            "generation": new.ring,
+            "members": list(new.members),
+            "joined": sorted(set(new.members) - set(old.members)),
+            "left": sorted(set(old.members) - set(new.members)),
+            "disallowed": list(new.disallowed),
+        }
+    if old.master != new.master:
+        yield {"event": "MASTER", "node": new.master}
+    if old.version != new.version:
+        yield {"event": "CONFIG_UPDATE", "version": new.version}

@@ -1,0 +1,272 @@
+"""The CPG group that carries ports and barriers. It has its own connection to corosync, and its own share of the loop's time.
+
+Heartbeats use the same ring. So only a small window of client data is in corosync at any time, and the rest waits here.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.corosync import cpg
+from corolistener.corosync.errors import CsError
+from corolistener.daemon.membership import _Sender
+from corolistener.daemon.outlook import Outlook
+from corolistener.daemon.port_table import Outcome, PortTable
+from corolistener.daemon.turns import Turns
+from corolistener.effects.detached import detached
+from corolistener.errors import RequestRefused
+from corolistener.wire import ports
+from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
+
+SHARE = 0.2
+"""Part of the loop's time for packets and events."""
+WINDOW = 384 * 1024
+"""Bytes of all members together that may be in the ring before a heartbeat. One message of each member is always allowed."""
+PACKET = 64 * 1024
+ENTRY_COST = 256
+"""Bytes that an entry counts besides its data, so that empty messages are limited too."""
+AGAIN_S, KNOWN_S, LOOK_S = 0.2, 3.0, 0.05
+TAKEOVER_S = 0.01
+"""Pause after a change of the membership: a takeover goes first."""
+
+
+def no_corosync() -> RequestRefused:
+    """Return the refusal for a node that is not in a ring."""
+    return RequestRefused("no-corosync", "this node is not in a ring; `corolistener status` shows why")
+
+
+def disallowed() -> RequestRefused:
+    """Return the refusal for a disallowed node."""
+    return RequestRefused("disallowed", "this node is disallowed; try again after the next STATECHANGE")
+
+
+class Entry(NamedTuple):
+    """Something to send: an item, or bytes with this node's ports. `done` gets None after the delivery, or a refusal."""
+
+    content: Item | bytes
+    done: Callable[[RequestRefused | None], None] = lambda refusal: None
+    size: int = ENTRY_COST
+
+
+class PortRing:
+    """`outlook` returns the present outlook. `say` writes to the log. Callbacks in `on_outcome` get each outcome."""
+
+    def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
+        self.me, self.outlook, self._say = me, outlook, say
+        self.table, self.turns = PortTable(me), Turns(SHARE)
+        self.on_outcome: list[Callable[[Outcome], None]] = []
+        self._handle: cpg.Cpg | None = None
+        self._sender: _Sender | None = None
+        self._wanted, self._lost = asyncio.Event(), asyncio.Event()
+        self._unsent: deque[Entry] = deque()
+        self._in_flight: deque[list[Entry]] = deque()
+        self._unsent_bytes = self._in_flight_bytes = 0
+        self._received: deque[cpg.Value] = deque()
+        self._due: deque[Callable[[], None]] = deque()
+        self._ports = b""
+        self._announced: tuple[int, bool] | None = None
+        self._told_bad = False
+
+    def put(self, entry: Entry) -> None:
+        """Send an entry after all earlier ones."""
+        self._unsent.append(entry)
+        self._unsent_bytes += entry.size
+        self.turns.add(self._send)
+
+    def later(self, work: Callable[[], None]) -> None:
+        """Run `work` in a turn of its own, after the outcomes so far. An event for a thousand subscribers fills a turn."""
+        self._due.append(work)
+        self.turns.add(self._receive)
+
+    def changed(self, outlook: Outlook) -> None:
+        """React to a new outlook."""
+        if outlook.connected:
+            self._wanted.set()
+        else:
+            self._wanted.clear()
+            self._lost.set()
+        self.turns.pause(TAKEOVER_S)
+        self.turns.add(self._send)
+
+    async def known(self) -> Outlook:
+        """Return the outlook when all daemons have reported their ports, or after KNOWN_S. Raises RequestRefused."""
+        for _ in range(int(KNOWN_S / LOOK_S)):
+            outlook = self.outlook()
+            if outlook.settled and self.table.ports.keys() >= set(outlook.present):
+                break
+            await asyncio.sleep(LOOK_S)
+        if not outlook.ring:
+            raise no_corosync()
+        return outlook
+
+    async def keep_connected(self) -> None:
+        """Be in the group whenever the core is in its own group. Runs until cancelled."""
+        while True:
+            await self._wanted.wait()
+            self._lost = asyncio.Event()
+            with contextlib.suppress(CsError):  # daemon/membership logs the loss of corosync
+                await self._live(await detached(_joined))
+            await asyncio.sleep(AGAIN_S)
+
+    async def _live(self, handle: cpg.Cpg) -> None:
+        loop, lost = asyncio.get_running_loop(), self._lost
+
+        def failed(error: Exception) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed already
+                loop.call_soon_threadsafe(lost.set)
+
+        sender = _Sender(handle.mcast, failed)
+        sender.start()
+        with contextlib.suppress(OSError):  # at a lower priority it could be preempted while the loop needs its interpreter
+            os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
+        self._handle, self._sender = handle, sender
+        self.turns.add(self._receive)
+        try:
+            await lost.wait()
+        finally:
+            loop.remove_reader(handle.fileno())
+            self._handle = self._sender = None
+        self._received.clear()
+        self._report(self.table.regroup((), False))
+        self.table = PortTable(self.me)
+        while self._in_flight:
+            self._landed(no_corosync())
+        await detached(sender.stop)
+        await detached(handle.close)
+
+    # To the ring
+
+    def _send(self) -> None:
+        """Send one packet, if this node knows that it is allowed or disallowed, and the window has room."""
+        outlook = self.outlook()
+        if not outlook.connected:
+            for entry in self._take(PACKET):
+                entry.done(no_corosync())
+        elif self._sender is None or not outlook.settled or outlook.ring != self.table.ring:
+            return
+        else:
+            state = outlook.ring, self.me not in outlook.disallowed
+            room = WINDOW // max(3, len(self.table.members)) - self._in_flight_bytes
+            if self._in_flight and (self._unsent_bytes < PACKET or room < max(PACKET, self._unsent[0].size)):
+                return  # Nagle's rule: only full packets follow a packet in flight
+            if self._unsent or state != self._announced:
+                self._announced = state
+                self._multicast(self._sender, *state, self._take(min(room, PACKET)))
+        if self._unsent:
+            self.turns.add(self._send)
+
+    def _take(self, room: int) -> list[Entry]:
+        """Remove the entries for one packet from the queue. A change of ports begins a packet, because it applies first."""
+        taken: list[Entry] = []
+        while self._unsent:
+            entry = self._unsent[0]
+            if taken and (entry.size > room or isinstance(entry.content, bytes)):
+                break
+            if isinstance(entry.content, bytes):
+                self._ports = entry.content
+            room -= entry.size
+            self._unsent_bytes -= entry.size
+            taken.append(self._unsent.popleft())
+        return taken
+
+    def _multicast(self, sender: _Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
+        sent = [Entry(self._ports)]
+        items: list[Item] = []
+        for entry in entries:
+            if not allowed and isinstance(entry.content, Messages | Reached):
+                entry.done(disallowed())
+                continue
+            sent.append(entry)
+            match items[-1] if items else None, entry.content:
+                case Messages() as last, Messages() as new if (last.port, last.to, last.uid) == (new.port, new.to, new.uid):
+                    last.data += new.data
+                case _, (Messages() | Reached() | Withdrawn()) as item:
+                    items.append(item)
+                case _:
+                    pass
+        self._in_flight.append(sent)
+        self._in_flight_bytes += sum(entry.size for entry in sent)
+        if not sender.put(ports.encode(Packet(ring, allowed, self._ports, items))):
+            self._lost.set()
+
+    def _landed(self, refusal: RequestRefused | None) -> None:
+        """End the oldest packet in flight. Its senders learn this after the local listeners have got its messages."""
+        entries = self._in_flight.popleft()
+        self._in_flight_bytes -= sum(entry.size for entry in entries)
+
+        def report() -> None:
+            for entry in entries:
+                entry.done(refusal)
+
+        self.later(report)
+        self.turns.add(self._send)
+
+    # From the ring
+
+    def _readable(self, descriptor: int) -> None:
+        asyncio.get_running_loop().remove_reader(descriptor)
+        self.turns.add(self._receive)
+
+    def _receive(self) -> None:
+        """Do one step. Nothing more is read from corosync until the clients have what was read before."""
+        if not self._due and not self._received and not self._dispatch():
+            return
+        self.turns.add(self._receive)
+        if not self._due:
+            self._apply(self._received.popleft())
+        if self._due:
+            self._due.popleft()()
+
+    def _dispatch(self) -> bool:
+        if self._handle is None:
+            return False
+        try:
+            self._received.extend(self._handle.dispatch())
+        except CsError:
+            self._lost.set()
+            return False
+        if not self._received:
+            asyncio.get_running_loop().add_reader(self._handle.fileno(), self._readable, self._handle.fileno())
+        return bool(self._received)
+
+    def _apply(self, value: cpg.Value) -> None:
+        match value:
+            case cpg.Delivered(_, node, pid, data):
+                if (packet := ports.decode(data)) is not None:
+                    self._report(self.table.apply(node, packet))
+                elif not self._told_bad:
+                    self._told_bad = True
+                    self._say("ports-bad-packet", node=node, pid=pid)
+                if (node, pid) == (self.me, os.getpid()) and self._in_flight:
+                    self._landed(None)
+                return
+            case cpg.GroupChanged(_, members, _, joined):
+                self._report(self.table.regroup({each.node for each in members}, bool(joined)))
+            case cpg.RingChanged(ring, _):
+                self.table.ring = ring.seq
+        self._announced, self._told_bad = None, False
+        self.turns.pause(TAKEOVER_S)
+        self.turns.add(self._send)
+
+    def _report(self, outcomes: list[Outcome]) -> None:
+        for outcome in outcomes:
+            self.later(partial(self._hand_over, outcome))
+
+    def _hand_over(self, outcome: Outcome) -> None:
+        for callback in self.on_outcome:
+            callback(outcome)
+
+
+def _joined() -> cpg.Cpg:
+    """Return a new handle that has joined the group. Blocks. Raises CsError."""
+    handle = cpg.Cpg()
+    try:
+        handle.join(ports.GROUP)
+    except CsError:
+        handle.close()
+        raise
+    return handle

@@ -1,0 +1,93 @@
+"""Which nodes listen on which ports, and which wait at which barriers. No I/O and no clock.
+
+Every daemon applies the same packets and changes of the CPG group in the same order, and so has the same table.
+"""
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from corolistener.wire.ports import Messages, Packet, Reached, Withdrawn
+
+
+class PortChanged(NamedTuple):
+    """A node has opened or closed a port."""
+
+    node: int
+    port: int
+    opened: bool
+
+
+class Arrived(NamedTuple):
+    """Messages from `node` for a port of this node."""
+
+    node: int
+    messages: Messages
+
+
+class BarrierEnded(NamedTuple):
+    """This node's wait has ended: `nodes` have passed, or they were `lost`."""
+
+    reached: Reached
+    nodes: tuple[int, ...]
+    lost: bool
+
+
+Outcome = PortChanged | Arrived | BarrierEnded | Reached
+"""`Reached`: this node must send that item again."""
+
+
+class PortTable:
+    """The table on node `me`. The caller sets `ring` to the sequence number of each new ring."""
+
+    def __init__(self, me: int) -> None:
+        self.me, self.ring = me, 0
+        self.members: frozenset[int] = frozenset()
+        self.ports: dict[int, bytes] = {}
+        """The ports of each member that has reported them."""
+        self._barriers: dict[str, dict[int, Reached]] = {}
+
+    def regroup(self, members: Collection[int], joined: bool) -> list[Outcome]:
+        """Apply a change of the group. `joined`: it has a new process."""
+        lost, self.members = sorted(self.members.difference(members)), frozenset(members)
+        found: list[Outcome] = [PortChanged(node, port, False) for node in lost for port in self.ports.pop(node, b"")]
+        if lost or joined:  # a new member does not know the barriers: all members forget them, and report them again
+            own = [waiting[self.me] for waiting in self._barriers.values() if self.me in waiting]
+            found += [BarrierEnded(each, tuple(lost), True) if lost else each for each in own]
+            self._barriers.clear()
+        return found
+
+    def apply(self, node: int, packet: Packet) -> list[Outcome]:
+        """Apply a packet of `node`."""
+        found: list[Outcome] = []
+        # A returning node may have sent this before it could know that it is disallowed.
+        trusted = node in self.ports or node == self.me or packet.ring == self.ring
+        if trusted:
+            found += self._listen(node, packet.ports if packet.allowed else b"")
+        for item in packet.items:
+            match item:
+                case Messages():
+                    if trusted and packet.allowed and item.to in (None, self.me) and self.listens(self.me, item.port):
+                        found.append(Arrived(node, item))
+                case Reached():
+                    self._barriers.setdefault(item.name, {})[node] = item
+                    found += self._end_if_due(item.name, set(item.nodes) - self.members)
+                case Withdrawn():
+                    if self._barriers.get(item.name, {}).pop(node, None) is not None:
+                        found += self._end_if_due(item.name, set())
+        return found
+
+    def listens(self, node: int, port: int) -> bool:
+        """Whether the port is open on the node."""
+        return 0 < port < 256 and port in self.ports.get(node, b"")
+
+    def _listen(self, node: int, ports: bytes) -> Iterator[PortChanged]:
+        before, self.ports[node] = self.ports.get(node, b""), ports
+        if before != ports:
+            yield from (PortChanged(node, port, port in ports) for port in sorted(set(before) ^ set(ports)))
+
+    def _end_if_due(self, name: str, lost: set[int]) -> Iterator[BarrierEnded]:
+        waiting = self._barriers[name]
+        if lost or all(len(waiting) >= each.count and waiting.keys() >= set(each.nodes) for each in waiting.values()):
+            del self._barriers[name]
+            if self.me in waiting:
+                yield BarrierEnded(waiting[self.me], tuple(sorted(lost or waiting)), bool(lost))

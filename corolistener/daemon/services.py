@@ -1,0 +1,48 @@
+"""Connects the services for programs to a running node: events, ports, barriers, the quorum device and notify.d."""
+
+from collections.abc import Coroutine
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from corolistener.daemon.barriers import Barriers
+from corolistener.daemon.clock import now
+from corolistener.daemon.node import Node
+from corolistener.daemon.notify import Notify
+from corolistener.daemon.outlook import Outlook, events, outlook_of
+from corolistener.daemon.port_ring import PortRing
+from corolistener.daemon.ports import Ports
+from corolistener.daemon.quorum_device import QuorumDevice
+from corolistener.daemon.sessions import Sessions
+from corolistener.daemon.settings import PATH
+
+
+class Services:
+    """They only read the core, and the core does not know them."""
+
+    def __init__(self, node: Node, sessions: Sessions) -> None:
+        self._node, self._sessions = node, sessions
+        self._outlook = Outlook()
+        self._ring = PortRing(node.config.me, self._look, node.log.say)
+        self._barriers = Barriers(sessions, self._ring)
+        self._notify = Notify(Path(node.settings.path or PATH).absolute().with_name("notify.d"), node.log.say)
+        Ports(sessions, self._ring)
+        QuorumDevice(sessions)
+        sessions.on_publish.append(self._notify.add)
+        node.stepped = self._look
+
+    def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
+        """Return the work that runs as long as the daemon, by name."""
+        return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
+
+    def _look(self) -> Outlook:
+        """Return the present outlook. If it has changed, queue the events: a takeover does not wait for subscribers."""
+        old, pump = self._outlook, self._node.pump
+        new = outlook_of(pump.core.state, now(), old) if pump.broken is None else Outlook(version=old.version)
+        if new != old:
+            self._outlook = new
+            self._ring.changed(new)
+            self._ring.later(partial(self._barriers.changed, old, new))
+            for event in events(old, new):
+                self._ring.later(partial(self._sessions.publish, event))
+        return new

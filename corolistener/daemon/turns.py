@@ -1,0 +1,89 @@
+"""Shares of the event loop's time. Work for clients waits in a queue, and heartbeats pass between any two turns."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Generator
+from functools import partial
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+Work = Callable[[], None]
+
+SAVED_S = 0.004
+"""Seconds of idle time that count as rest for later turns, so that a single request does not wait."""
+LOOP_S = 0.00003
+"""Processor seconds that the loop itself needs for a turn. The turn cannot measure them."""
+
+
+class Turns:
+    """A queue of work that uses at most `share` (0 to 1) of the loop's time. One turn runs in each iteration of the loop."""
+
+    def __init__(self, share: float) -> None:
+        self._share = share
+        self._waiting: dict[Work, None] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._rests_until = 0.0
+
+    def add(self, work: Work) -> None:
+        """Put `work` at the end of the queue, unless it is in the queue already."""
+        self._waiting[work] = None
+        self._arm()
+
+    def charge(self, took_s: float) -> None:
+        """Delay the next turn in proportion to processor time that was just used."""
+        began = asyncio.get_running_loop().time() - took_s
+        self._rests_until = max(self._rests_until, began - SAVED_S) + (took_s + LOOP_S) / self._share
+
+    def pause(self, seconds: float) -> None:
+        """Start no turn for this time."""
+        self._rests_until = max(self._rests_until, asyncio.get_running_loop().time() + seconds)
+
+    def charged(self, awaitable: Awaitable[T]) -> Awaitable[T]:
+        """Return an awaitable with the same result whose processor time is charged. Time spent waiting does not count."""
+        return _Charged(awaitable, self)
+
+    def _arm(self) -> None:
+        if self._timer is None and self._waiting:
+            self._timer = asyncio.get_running_loop().call_at(self._rests_until, self._turn)
+
+    def _turn(self) -> None:
+        try:
+            if asyncio.get_running_loop().time() >= self._rests_until:  # else time was charged after the timer was set
+                work, began = next(iter(self._waiting)), time.thread_time()
+                del self._waiting[work]
+                work()
+                self.charge(time.thread_time() - began)
+        finally:
+            self._timer = None
+            self._arm()
+
+    def close(self) -> None:
+        """Drop the waiting work."""
+        self._waiting.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+
+
+class _Charged(Awaitable[T]):
+    """Runs another awaitable step by step, and charges the processor time of each step."""
+
+    def __init__(self, inner: Awaitable[T], turns: Turns) -> None:
+        self._inner, self._turns = inner, turns
+
+    def __await__(self) -> Generator[Any, Any, T]:
+        steps = self._inner.__await__()
+        step = partial(next, steps)
+        while True:
+            began = time.thread_time()
+            try:
+                waits_for = step()
+            except StopIteration as end:
+                value: T = end.value
+                return value
+            finally:
+                self._turns.charge(time.thread_time() - began)
+            try:
+                yield waits_for
+                step = partial(next, steps)
+            except BaseException as error:  # noqa: BLE001 - a cancellation is the inner one's to handle
+                step = partial(steps.throw, error)
