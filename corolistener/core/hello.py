@@ -59,6 +59,8 @@ def _hello(s: State, told: Inventory) -> Hello:
         heard=witnesses.heard(s),
         relied_on=s.config.relied_on,
         hypervisor=s.config.care.hypervisor,
+        arrival=s.group.peers[s.me].arrival if s.me in s.group.peers else None,
+        ring_wall_s=s.group.ring_wall_s,
         pid=s.config.pid,
         protocol=s.config.protocol,
     )

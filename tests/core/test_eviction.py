@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.fencing import eviction
 from corolistener.core.machine import Core
 from corolistener.core.membership.formation import Peer
-from corolistener.core.model.config import Cluster, Config, ConfigId, Unreconciled
+from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry, Unreconciled
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import Inventory, Report, VmState
 from corolistener.core.model.rows import Maintenance, Panic, Placed, Rows, Version
@@ -56,6 +56,13 @@ def test_it_has_its_time_and_then_the_same_time_again() -> None:
     assert ended(s, late(s)) == [BACK]
     assert ended(s, Instant(late(s) + 1)) == []
     assert eviction.deadline(s) == [late(s) + s.config.timing.reconcile_ms]
+
+
+@pytest.mark.parametrize(("other", "may"), [(BACK - 1, True), (BACK + 1, False)])
+def test_of_two_nodes_only_the_higher_id_is_removed(other: NodeId, may: bool) -> None:
+    s = master()
+    s.in_force.nodes = tuple(NodeEntry(node, "", "", 0, None) for node in (other, BACK))
+    assert eviction.may_be_ended(s, BACK) is may
 
 
 def test_a_line_that_is_formed_anew_gives_it_no_more_time_and_another_master_does() -> None:

@@ -22,10 +22,15 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
 
 
 def may_be_ended(s: FencingScope, node: NodeId) -> bool:
-    """Return whether the others have quorum without `node`, and no fence agent or operator (maintenance) works on it."""
+    """Return whether the others have quorum without `node`, and no fence agent or operator (maintenance) works on it.
+
+    Of two nodes only the lower id may remove the other, as in cman (docs/cman.md).
+    """
+    if len(s.in_force.nodes) == 2 and node == min(entry.id for entry in s.in_force.nodes):
+        return False
     others = [other for other in s.group.present if other != node]
     spared = node in s.replica.ledger.maintenance or agents.in_flight(s, node)
-    return node != s.me and s.quorum.holds(others) and s.replica.ledger.panic is None and not spared
+    return node != s.elected.master and s.quorum.holds(others) and s.replica.ledger.panic is None and not spared
 
 
 def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:

@@ -11,7 +11,7 @@ from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.levels import FIRST
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
-from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.messages import Committed, Hello
 from corolistener.ids import NodeId
@@ -44,14 +44,15 @@ class Peer:
     inventory: Inventory = NO_INVENTORY
     protocol: int = FIRST
     """The highest protocol level that it knows."""
+    arrival: Arrival = Arrival()
 
 
 NOWHERE = Epoch()
 """The epoch of a process that was never part of a primary view."""
 
 
-def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "") -> Peer:
-    """Return the `Peer` that a Hello describes."""
+def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behind: bool = False) -> Peer:
+    """Return the `Peer` that a Hello describes. `behind`: the node returns to a view that went on without it."""
     announced = hello.boot, hello.lease_ms, hello.grace_ms, hello.watchdog_ms, hello.weak, hello.stop_ms
     known = Known(node, *announced, hello.later) if hello.lease_ms else None
     return Peer(
@@ -72,6 +73,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "") -> Pe
         unable=hello.unable,
         inventory=hello.inventory,
         protocol=hello.protocol,
+        arrival=Arrival(hello.ring.seq, hello.ring_wall_s) if behind or hello.arrival is None else hello.arrival,
     )
 
 
@@ -125,7 +127,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     doubtful = doubts.doubted(hellos)
     step = max((hello.epoch.step for hello in hellos.values() if hello.epoch.seq == ring.seq), default=-1)
     return Formed(
-        peers={node: peer_of(node, hello, node in shut_out, doubtful.get(node, "")) for node, hello in sorted(hellos.items())},
+        peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
         agreed=force.config if force is not None else first.agreed,
         nodes=force.nodes if force is not None else first.nodes,
         database=any(hellos[node].database for node in current),

@@ -31,6 +31,9 @@ class Group:
     me: NodeId
     ring: RingId = NO_RING
     ring_nodes: tuple[NodeId, ...] = ()
+    ring_wall_s: int = 0
+    gone: dict[NodeId, str] = field(default_factory=dict)
+    """Why each node last left the view, for operators."""
     members: tuple[NodeId, ...] = ()
     joined: bool = False
     """This daemon is in the group of a known ring."""
@@ -134,7 +137,7 @@ class Group:
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that the view lost. Silence before it was caused by the ring, not by peers."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
-        self.ring, self.ring_nodes = event.ring, event.nodes
+        self.ring, self.ring_nodes, self.ring_wall_s = event.ring, event.nodes, event.wall_s
         self._fresh()
         self.down.clear()
         lost = self._lose(node for node in {*self.peers, *self.pending} if node not in event.nodes)
@@ -164,6 +167,7 @@ class Group:
         for node in lost:
             self.peers.pop(node, None)
             self.pending.pop(node, None)
+            self.gone[node] = "lost"
         if self.peers and all(peer.disallowed for peer in self.peers.values()):
             # No member is left that could readmit the others: the remaining members are the view.
             self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}

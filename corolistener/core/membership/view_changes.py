@@ -177,6 +177,7 @@ def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     s.out.note(NoteCode.FAREWELL, node=sender)
     yield NodeLeft(sender)
     s.group.lose(sender)
+    s.group.gone[sender] = "farewell"
 
 
 def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:

@@ -33,6 +33,14 @@ class Epoch:
 
 
 @dataclass(frozen=True, slots=True)
+class Arrival:
+    """When a daemon entered a ring: the ring's sequence, and the Unix time of its node. It is only shown to operators."""
+
+    seq: int = 0
+    wall_s: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class View:
     """What every member of a ring agrees on. `members`: ranked, the candidate for master first. `nodes`: the nodelist."""
 

@@ -26,10 +26,11 @@ class Departure(Enum):
 
 @dataclass(frozen=True, slots=True)
 class RingChanged:
-    """CPG's totem callback: the new ring and its corosync nodes (sorted)."""
+    """CPG's totem callback: the new ring and its corosync nodes (sorted). `wall_s`: Unix time, only for operators."""
 
     ring: RingId
     nodes: tuple[NodeId, ...]
+    wall_s: int = 0
 
 
 @dataclass(frozen=True, slots=True)

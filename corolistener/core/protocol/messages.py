@@ -11,7 +11,7 @@ from corolistener.core.model.later import Later
 from corolistener.core.model.levels import FIRST
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Rows, Version
-from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.requests import Order
 from corolistener.ids import NodeId, VmName
@@ -86,6 +86,10 @@ class Hello:
     hypervisor: bool = True
     later: Later = ()
     starting: bool = False
+    arrival: Arrival | None = None
+    """When it joined its present view."""
+    ring_wall_s: int = 0
+    """Its Unix time when it entered this ring: that is its arrival if it is new, or was left behind."""
 
 
 @dataclass(frozen=True, slots=True)

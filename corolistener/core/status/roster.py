@@ -1,0 +1,131 @@
+"""Nodes, votes and quorum as cman reported them. Values only. Source: docs/cman.md."""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from corolistener.core.fencing import eviction
+from corolistener.core.model.config import ConfigId, NodeEntry, OnShutdown, Unreconciled
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.view import Arrival
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId, VmName
+
+
+class Presence(Enum):
+    """Whether a node takes part. JOINING: its corosync is in the ring, but its daemon is not in the view."""
+
+    JOINING = "joining"
+    MEMBER = "member"
+    LEAVING = "leaving"
+    DISALLOWED = "disallowed"
+    DEAD = "dead"
+
+
+@dataclass(frozen=True, slots=True)
+class Seat:
+    """One node. `gone`: why this daemon saw it leave the view, or ''. `awaits`: what ends the state DISALLOWED, else ''."""
+
+    entry: NodeEntry
+    presence: Presence
+    arrival: Arrival = Arrival()
+    gone: str = ""
+    awaits: str = ""
+
+    @property
+    def member(self) -> bool:
+        return self.presence in (Presence.MEMBER, Presence.LEAVING)
+
+
+@dataclass(frozen=True, slots=True)
+class Roster:
+    """All nodes by id, and the votes. `expected`, `needed`: the stricter of votequorum's numbers and those of rule 3.
+
+    `device`: the votes of the quorum device; `cast`: those that it casts for this partition. `in_step`: every member runs the
+    file in force and has the whole ledger on its disk.
+    """
+
+    me: NodeId
+    seats: dict[NodeId, Seat]
+    config: ConfigId
+    quorate: bool
+    expected: int
+    needed: int
+    device: int = 0
+    cast: int = 0
+    two_node: bool = False
+    in_step: bool = True
+
+    @property
+    def present(self) -> int:
+        """The votes in the ring, with the device's."""
+        return self.cast + sum(seat.entry.votes for seat in self.seats.values() if seat.presence is not Presence.DEAD)
+
+    @property
+    def votes(self) -> dict[NodeId, int]:
+        return {node: seat.entry.votes for node, seat in self.seats.items()}
+
+    def having(self, presence: Presence) -> list[NodeId]:
+        """Return the nodes in this state."""
+        return [node for node, seat in self.seats.items() if seat.presence is presence]
+
+
+def roster_of(s: StatusScope) -> Roster:
+    """Return the nodes of the nodelist in force, and those that are in the ring without being listed."""
+    entries = {node: NodeEntry(node, "", "", 0, None, 0) for node in (s.me, *s.group.ring_nodes)}
+    entries |= {entry.id: entry for entry in s.in_force.nodes}
+    quorum = s.quorum
+    device = max(quorum.offered, s.local_file.cluster.device)
+    expected = max(quorum.expected, device + sum(entry.votes for entry in entries.values()))
+    return Roster(
+        me=s.me,
+        seats={node: _seat(s, entries[node]) for node in sorted(entries)},
+        config=s.in_force.file,
+        quorate=quorum.quorate,
+        expected=expected,
+        needed=max(quorum.needed, expected // 2 + 1 if quorum.exclusive else 1),
+        device=device,
+        cast=quorum.device if s.group.ring_nodes else 0,
+        two_node=quorum.two_node,
+        in_step=s.group.settled and s.replica.open and all(_in_step(s, node) for node in s.group.present),
+    )
+
+
+def _in_step(s: StatusScope, node: NodeId) -> bool:
+    peer, file = s.group.peers[node], s.in_force.file
+    return peer.file == file and peer.running == file.version and s.replica.acks.get(node) == s.replica.version
+
+
+def _seat(s: StatusScope, entry: NodeEntry) -> Seat:
+    node = entry.id
+    if node not in s.group.present:
+        return Seat(entry, Presence.JOINING if node in s.group.ring_nodes else Presence.DEAD, gone=s.group.gone.get(node, ""))
+    peer, maintenance = s.group.peers[node], s.replica.ledger.maintenance.get(node)
+    if peer.disallowed:
+        return Seat(entry, Presence.DISALLOWED, peer.arrival, awaits=_awaits(s, node))
+    leaves = (maintenance is not None and maintenance.incarnation == peer.incarnation) or (node == s.me and leaving(s))
+    return Seat(entry, Presence.LEAVING if leaves else Presence.MEMBER, peer.arrival)
+
+
+def _awaits(s: StatusScope, node: NodeId) -> str:
+    if not s.quorum.quorate:
+        return "quorum"
+    if s.replica.ledger.panic is not None:
+        return "recover"
+    if not eviction.outdated(s, node):
+        return "verdict"
+    evicted = s.config.care.disallowed is Unreconciled.KILL and eviction.may_be_ended(s, node)
+    return "eviction" if evicted else "operator"
+
+
+def leaving(s: StatusScope) -> bool:
+    """Return whether this node was asked to leave."""
+    return s.departure.emptying is not None or s.mode in (Mode.LEAVING, Mode.LEFT)
+
+
+def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
+    """Return the managed VMs because of which this node votes against its shutdown. `drain`: there is time to move them off."""
+    movable = s.quorum.quorate and s.replica.ledger.panic is None and s.config.care.on_shutdown is not OnShutdown.REFUSE
+    if drain and movable:
+        return []
+    here = {name for name, each in s.instances.vms.items() if each.state is not None and not (each.foreign or each.rogue)}
+    return sorted(here | {row.vm.name for row in s.replica.ledger.on(s.me) if row.on})

@@ -1,0 +1,101 @@
+"""Plans for `expected`, `votes` and `kill`: which changes of votes keep rule 3 of docs/safety.md (decisions/0040).
+
+Votes change by one in each transaction. Then every majority before a step shares a node with every majority after it.
+All functions raise RequestRefused.
+"""
+
+from collections.abc import Mapping
+
+from corolistener.core.status.roster import Presence, Roster
+from corolistener.errors import RequestRefused
+from corolistener.ids import NodeId
+
+STEPS_MOST = 16
+"""The most votes that one request changes: each is a reload of corosync on all nodes."""
+
+Votes = dict[NodeId, int]
+
+
+def check_changeable(roster: Roster) -> None:
+    """Refuse if votes must not change now."""
+    if nodes := roster.having(Presence.DISALLOWED):
+        why = f"votes cannot change while a node is disallowed ({', '.join(map(str, nodes))})"
+        raise RequestRefused("disallowed", f"{why}: `corolistener status` says what to do")
+    if not roster.quorate:
+        why = "only a part with quorum may change votes, because the other nodes may be running the VMs"
+        raise RequestRefused("no-master", f"{why}: start or reconnect more nodes")
+
+
+def for_expected(roster: Roster, expected: int) -> Votes:
+    """Return the votes of the nodes with which the cluster expects `expected` votes.
+
+    Dead nodes lose votes, the highest id first. Nodes without a vote get one back, members first.
+    """
+    votes = roster.votes
+    total = roster.device + sum(max(1, each) for each in votes.values())
+    least = max(1, roster.present - roster.cast + roster.device)
+    if expected < least:
+        raise RequestRefused("unsafe", f"{least} votes are present, so {expected} is too low: stop nodes first")
+    if expected > total:
+        raise RequestRefused("unsafe", f"all nodes have {total} votes, so {expected} is too high: see `corolistener votes`")
+    surplus = roster.device + sum(votes.values()) - expected
+    for node in reversed(roster.having(Presence.DEAD)):
+        taken = max(0, min(surplus, votes[node]))
+        votes[node] -= taken
+        surplus -= taken
+    voteless = sorted((node for node in votes if not votes[node]), key=lambda node: not roster.seats[node].member)
+    return votes | dict.fromkeys(voteless[:-surplus], 1)
+
+
+def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, int]]:
+    """Return (node, its new votes) for each transaction that leads to `wanted`. Refuse if one of them may cost the quorum."""
+    for node in sorted(wanted.keys() - roster.seats.keys()):
+        raise RequestRefused("no-such-node", f"there is no node {node}")
+    votes, found = roster.votes, []
+    count = sum(abs(wanted[node] - votes[node]) for node in wanted)
+    if count > STEPS_MOST:
+        raise RequestRefused("bad-request", f"that changes {count} votes: change at most {STEPS_MOST} at a time")
+    if count and roster.two_node:
+        raise RequestRefused("unsafe", "with two_node, each node has one vote: first take two_node out of corosync.conf")
+    for node in sorted(wanted, key=lambda node: (not roster.seats[node].member, node)):
+        while votes[node] != wanted[node]:
+            before = dict(votes)
+            votes[node] += 1 if wanted[node] > votes[node] else -1
+            _check_gapless(roster, before, votes)
+            found.append((node, votes[node]))
+    return found
+
+
+def _check_gapless(roster: Roster, *lists: Votes) -> None:
+    """The nodes announce votes and expected votes in any order. So the lower count must reach the higher quorum.
+
+    The members must also be a majority without the device, because the ledger needs their disks.
+    """
+    here = min(sum(votes[node] for node, seat in roster.seats.items() if seat.member) for votes in lists)
+    total = max(sum(votes.values()) for votes in lists)
+    if 2 * here <= total or 2 * (here + roster.cast) <= total + roster.device:
+        why = f"the members would have {here} of {total + roster.device} votes during this change, which costs the quorum"
+        mend = "first start the nodes that are off, or take their votes with `corolistener expected`"
+        if all(seat.member for seat in roster.seats.values()):
+            mend = "first give another node more votes, with `corolistener votes`"
+        raise RequestRefused("unsafe", f"{why}: {mend}")
+
+
+def for_removal(roster: Roster) -> Votes:
+    """Return the change with which the others no longer expect this node. two_node and quorum devices need one vote on each
+    node, so nothing changes with them."""
+    return {} if roster.two_node or roster.device else {roster.me: 0}
+
+
+def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
+    """Refuse if this node must not end corosync on `node`."""
+    seat = roster.seats.get(node)
+    if seat is None or seat.presence is Presence.DEAD:
+        raise RequestRefused("no-such-node", f"node {node} is not in the ring: `corolistener nodes` lists those that are")
+    if node == roster.me:
+        raise RequestRefused("refused", f"node {node} is this node: use `corolistener leave --force`")
+    if len(roster.seats) == 2 and node < roster.me:
+        why = "of two nodes only the lower id may remove the other, so that they cannot remove each other"
+        raise RequestRefused("refused", f"{why}: type `corolistener leave --force` on node {node}")
+    if roster.quorate and not forced and roster.present - seat.entry.votes < roster.needed:
+        raise RequestRefused("unsafe", f"without node {node} there is no quorum, and all VMs pause: --force does it anyway")
