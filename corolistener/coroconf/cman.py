@@ -1,0 +1,265 @@
+"""Converts cman's cluster.conf to a corosync.conf and to settings. Sources: cluster.conf(5), cman(5), fenced(8).
+
+Each step removes the attributes that it has converted from the tree. The rest is reported, so nothing is dropped in silence.
+"""
+
+import itertools
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import PurePath
+from typing import NamedTuple
+from xml.etree.ElementTree import Element, ParseError, fromstring
+
+from corolistener.coroconf.edit import add_section
+from corolistener.coroconf.facts import LINKS
+from corolistener.coroconf.problems import Severity
+from corolistener.coroconf.tree import Document, decoded, parse
+from corolistener.coroconf.validate import PROVIDER, problems
+from corolistener.coroconf.validate_words import KNOWN
+from corolistener.errors import ConfigError
+
+OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "netmtu", "tags", "to_file"))
+"""Keys that corosync 3 accepts, but whose old values have another meaning or no effect there."""
+SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
+"""The log subsystems of OpenAIS that corosync 3 still has."""
+POWERLESS = frozenset(
+    f"fence_{name}"
+    for name in ("manual", "ack_manual", "pcmk", "kdump", "scsi", "mpath", "gnbd", "brocade", "mcdata", "vixel", "sanbox2")
+) | {"fence_cisco_mds", "fence_ifmib"}
+"""Agents that do not switch a machine off. Their success does not prove that its VMs have ended."""
+ADVICE = {
+    "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
+    "rm": "there is no rgmanager: see [vms], [cloud] and [service] in corolistener.toml(5)",
+    "dlm": "dlm_controld reads /etc/dlm/dlm.conf",
+    "expected_votes": "all votes of the nodelist are expected, because a lower number allows two quorate parts",
+    "quorum_dev_poll": "with a quorum device, this is quorum.device.timeout",
+    "debug_mask": "use `corolistener debug`",
+    "transport": "corosync 3 uses knet, which is unicast",
+    "clean_start": "a node that may run VMs always needs a proof",
+}
+"""What replaces an element or an attribute that has no counterpart."""
+
+Values = dict[str, str]
+
+
+class Converted(NamedTuple):
+    """The texts of the two new files, and one line for each thing that an administrator must look at."""
+
+    corosync: str
+    settings: str
+    notes: list[str]
+
+
+@dataclass(slots=True)
+class _Work:
+    path: str
+    root: Element
+    document: Document
+    notes: list[str] = field(default_factory=list)
+    read: set[Element] = field(default_factory=set)
+
+    def all(self, path: str, parent: Element | None = None) -> list[Element]:
+        """Return the elements at `path`, and record that they have a counterpart."""
+        found = (self.root if parent is None else parent).findall(path)
+        self.read.update(found)
+        return found
+
+    def attributes(self, path: str, parent: Element | None = None) -> Values:
+        """Return the attributes of the first element at `path`; {} if it does not exist."""
+        return next((each.attrib for each in self.all(path, parent)), {})
+
+    def add(self, path: str, values: Mapping[str, str]) -> None:
+        """Add a section to corosync.conf. Empty values are left out."""
+        above, _, name = path.rpartition(".")
+        parent = self.document.sections(above)[-1] if above else self.document.root
+        try:
+            self.document = add_section(self.document, parent, name, [pair for pair in values.items() if pair[1]])
+        except ConfigError as error:
+            raise ConfigError(self.path, 0, error.why) from None
+
+    def number(self, attributes: Values, key: str) -> str:
+        """Take a whole number from `attributes`; '' if it is not there."""
+        text = attributes.pop(key, "").strip()
+        if text and not (text.isascii() and text.isdigit() and len(text) <= 16):
+            raise ConfigError(self.path, 0, f"{key}: expected a whole number, found {text!r}")
+        return text and str(int(text))
+
+
+def convert(text: bytes, path: str) -> Converted:
+    """Convert the content of a cluster.conf. Raises ConfigError if it is not one, or if corosync would refuse the result."""
+    try:
+        root = fromstring(text)
+    except ParseError as error:
+        raise ConfigError(path, error.position[0], f"not XML: {str(error).partition(':')[0]}") from None
+    except (LookupError, ValueError) as error:
+        raise ConfigError(path, 1, f"{error}: save the file as UTF-8") from None
+    work = _Work(path, root, parse(b""))
+    nodes = work.all("clusternodes/clusternode")
+    if root.tag != "cluster" or not nodes:
+        raise ConfigError(path, 0, "not a cluster.conf: expected <cluster> with <clusternodes> and <clusternode> in it")
+    ids = _ids(work, nodes)
+    _totem(work)
+    links = _links(work, nodes)
+    work.add("quorum", {"provider": PROVIDER, "two_node": work.number(work.attributes("cman"), "two_node")})
+    _nodelist(work, ids, links)
+    _logging(work)
+    settings = "\n".join([*_settings(work), *(table for node in nodes for table in _agents(work, node, ids[node]))])
+    for problem in problems(work.document):
+        if problem.severity is Severity.ERROR:
+            raise ConfigError(path, 0, f"corosync cannot use this: {problem.text}")
+        if problem.severity is Severity.WARNING:
+            work.notes.append(f"corosync.conf:{problem.line}: {problem.text}")
+    work.all("clusternodes")
+    work.all("fencedevices")
+    for device in work.all("fencedevices/fencedevice"):
+        device.attrib.clear()  # several nodes may have used it
+    notes = dict.fromkeys([*work.notes, *_remaining(work, root)])
+    return Converted(decoded(work.document.to_bytes()), settings, list(notes))
+
+
+def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
+    """Return the id of each node. Nodes without one get the lowest free ids, as from `ccs_tool addnodeids`."""
+    ids = {node: work.number(node.attrib, "nodeid") for node in nodes}
+    free = (str(number) for number in itertools.count(1) if str(number) not in ids.values())
+    for node in nodes:
+        if not all(each.get("name") for each in (node, *node.findall("altname"))):
+            raise ConfigError(work.path, 0, "each <clusternode> and each <altname> needs a name")
+        if not ids[node]:
+            ids[node] = next(free)
+            work.notes.append(f"{node.get('name')} had no nodeid, and gets {ids[node]}")
+    return ids
+
+
+def _known(attributes: Values, section: str) -> Values:
+    """Take the attributes that are keys of this section of corosync.conf."""
+    return {key: attributes.pop(key) for key in list(attributes) if key in KNOWN[section] - OBSOLETE and key[:4] != "rrp_"}
+
+
+def _totem(work: _Work) -> None:
+    cluster, old = work.root.attrib, work.attributes("totem")
+    version = work.number(cluster, "config_version") or "1"
+    values = {"version": "2", "cluster_name": cluster.pop("name", ""), "config_version": version}
+    values["keyfile"] = work.attributes("cman").pop("keyfile", "")
+    if old.pop("secauth", "on") not in ("off", "0"):
+        values |= {"crypto_cipher": "aes256", "crypto_hash": "sha256"}
+        work.notes.append("encryption needs the same key file on all nodes: `corosync-keygen` makes one")
+    if (mode := old.pop("rrp_mode", "none")) != "none":
+        values["link_mode"] = mode
+    if "token" in old:
+        values["token_coefficient"] = "0"  # cman's token timeout did not grow with the number of nodes
+    else:
+        work.notes.append("no token timeout was set: corosync's default of 3 s is shorter than cman's")
+    work.add("totem", values | _known(old, "totem"))
+
+
+def _links(work: _Work, nodes: Sequence[Element]) -> int:
+    """Add the ports of the links, and return the number of links."""
+    counts = {len(node.findall("altname")) for node in nodes}
+    if len(counts) > 1 or max(counts) >= LINKS:
+        raise ConfigError(work.path, 0, f"all nodes need the same number of <altname>, at most {LINKS - 1}")
+    links = 1 + max(counts)
+    for link in range(links):
+        if link == 0:
+            places = [work.attributes("cman"), work.attributes("cman/multicast")]
+        else:
+            places = [work.all("altname", node)[link - 1].attrib for node in nodes]
+            places += [work.attributes("cman/altmulticast")] if link == 1 else []
+        ports = {work.number(place, "port") for place in places} - {""}
+        groups = {place.pop(key, "") for place in places for key in ("mcast", "addr")} - {""}
+        if len(ports) > 1 or len(groups) > 1:
+            raise ConfigError(work.path, 0, f"link {link} needs one port and one group: {', '.join(sorted(ports | groups))}")
+        if ports:
+            work.add("totem.interface", {"linknumber": str(link), "mcastport": "".join(ports)})
+        if groups:
+            work.notes.append(f"link {link} does not need its multicast group {groups.pop()}: knet sends by unicast")
+    return links
+
+
+def _nodelist(work: _Work, ids: Mapping[Element, str], links: int) -> None:
+    work.add("nodelist", {})
+    for node, number in ids.items():
+        names = [each.attrib.pop("name") for each in (node, *node.findall("altname"))]
+        addresses = {f"ring{link}_addr": names[link] for link in range(links)}
+        votes = work.number(node.attrib, "votes")
+        work.add("nodelist.node", {**addresses, "name": names[0], "nodeid": number, "quorum_votes": votes})
+
+
+def _logging(work: _Work) -> None:
+    top = {"to_syslog": "yes"} | _known(work.attributes("logging"), "logging")
+    subsystems = []
+    for each in [*work.root.findall("logging/logger"), *work.root.findall("logging/logging_daemon[@name='corosync']")]:
+        name = each.get("ident") or each.get("subsys")
+        if name is not None and name not in SUBSYSTEMS:
+            continue
+        work.read.add(each)
+        for key in ("ident", "subsys", "name"):
+            each.attrib.pop(key, None)
+        if name is None:
+            top |= _known(each.attrib, "logging")
+        else:
+            subsystems.append({"subsys": name} | _known(each.attrib, "logging.logger_subsys"))
+    if top.get("to_logfile") == "yes":
+        top.setdefault("logfile", "/var/log/corosync/corosync.log")  # cman had a default, corosync does not
+    work.add("logging", top)
+    for values in subsystems:
+        work.add("logging.logger_subsys", values)
+
+
+def _settings(work: _Work) -> Iterator[str]:
+    if timeout := work.number(work.attributes("cman"), "shutdown_timeout"):
+        yield f"[control]\nshutdown_timeout_ms = {timeout}\n"
+    fenced = work.attributes("fence_daemon")
+    if fenced.get("post_join_delay") != "-1" and (delay := work.number(fenced, "post_join_delay")):  # -1: for ever
+        yield f"[fencing]\nstart_grace_s = {delay}\n"
+
+
+def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
+    """Yield one table for each fence method of a node. Like methods, tables are tried in order until one succeeds."""
+    work.all("fence", node)
+    for method in work.all("fence/method", node):
+        which = f"fence method {method.attrib.pop('name', '')!r} of node {number} is left out"
+        calls = [_call(work, device) for device in work.all("device", method)]
+        actions = {call.pop("action", call.pop("option", "reboot")).lower() for call in calls}
+        if not calls:
+            continue
+        options = dict(calls[0])
+        program = options.pop("agent")
+        if any(call != calls[0] for call in calls):
+            work.notes.append(f"{which}: all its devices must succeed; write one program that calls them all")
+        elif PurePath(program).name in POWERLESS:
+            work.notes.append(f"{which}: {program} does not switch the node off; use a watchdog, or `fence --confirm`")
+        else:
+            pairs = ", ".join(
+                f"{key if key.isidentifier() else _quoted(key)} = {_quoted(text)}" for key, text in options.items()
+            )
+            then = "off" if actions == {"off"} else "on"
+            lines = f"nodes = [{number}]", f"program = {_quoted(program)}", f'then = "{then}"', f"options = {{ {pairs} }}"
+            yield "\n".join(("[[fencing.agent]]", *lines, ""))
+
+
+def _call(work: _Work, device: Element) -> Values:
+    """Take what fenced passed to the agent: the attributes of the <fencedevice>, and those of the node's <device>."""
+    name = device.get("name")
+    shared = next((each for each in work.root.findall("fencedevices/fencedevice") if each.get("name") == name), None)
+    if shared is None or not shared.get("agent"):
+        raise ConfigError(work.path, 0, f"<device name={name!r}> has no <fencedevice> of this name with an agent")
+    call = {key: value for key, value in (shared.attrib | device.attrib).items() if key != "name"}
+    device.attrib.clear()
+    return call
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)  # the escapes of JSON are valid in TOML
+
+
+def _remaining(work: _Work, element: Element) -> Iterator[str]:
+    """Yield a note for each attribute and element that no step has taken. Values may be passwords, and are not shown."""
+    for key in element.attrib:
+        yield f"{key} of <{element.tag}> is left out: {ADVICE.get(key, 'it has no counterpart')}"
+    for child in element:
+        if child in work.read:
+            yield from _remaining(work, child)
+        elif any(each.attrib for each in child.iter()):
+            names = [child.tag, *(child.attrib[key] for key in ("name", "ident", "subsys") if key in child.attrib)]
+            yield f"<{' '.join(names)}> is left out: {ADVICE.get(child.tag, 'it has no counterpart')}"
