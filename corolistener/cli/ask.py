@@ -38,11 +38,16 @@ def reader(config: str | None) -> Client:
     return _session(config, connect_to_read)
 
 
+def admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
+    """Open a session on the admin socket. Raises ConfigError, ClientError."""
+    return _session(config, lambda directory: connect_admin(directory, silence_s))
+
+
 def request(
     config: str | None, verb: str, args: dict[str, Any], on_progress: Callable[[dict[str, Any]], None] | None = None
 ) -> dict[str, Any]:
     """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused."""
-    with _session(config, lambda directory: connect_admin(directory, CHANGE_SILENCE_S)) as daemon:
+    with admin(config) as daemon:
         tell_panic(daemon.status())
         return daemon.request(verb, args, on_progress)
 

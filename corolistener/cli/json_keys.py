@@ -4,35 +4,9 @@ The manual page corolistener-json(7) is made from here (cli/json_page). tests/cl
 types with real outputs.
 """
 
-from collections.abc import Mapping
-from typing import NamedTuple
-
-from corolistener.cli import render, vm_words
+from corolistener.cli import json_cman, render, vm_words
+from corolistener.cli.json_types import ARRAY, LINES, OBJECT, Key, Keys, Output
 from corolistener.core.placement import obstacles
-
-
-class Key(NamedTuple):
-    """`type`: a JSON type, `array of TYPE`, or `object of TYPE` if its keys are not fixed; ` or null` may follow. TYPE can be a
-    name in OBJECTS. `codes`: the possible values of a string, with their meanings; newer daemons may send others."""
-
-    type: str
-    meaning: str
-    codes: Mapping[str, str] = {}
-
-
-Keys = dict[str, Key]
-"""Keys by their path in the object: `lease.ms_left`, or `nodes[].id` for a key of each object in an array."""
-
-
-class Output(NamedTuple):
-    """What a command prints. `like`: it also has all keys of this object in OBJECTS, or ''."""
-
-    form: str
-    keys: Keys
-    like: str = ""
-
-
-OBJECT, ARRAY, LINES = "One object.", "An array of objects.", "One object on each line."
 
 VERSION, SHA256 = "config_version, the version of the file.", "SHA-256 of the file, in hexadecimal."
 
@@ -275,6 +249,8 @@ OUTPUTS: dict[str, Output] = {
     "status": Output(
         OBJECT,
         {
+            "info": Key("object", "Membership and votes."),
+            **{f"info.{name}": key for name, key in json_cman.INFO.items()},
             "vms": Key("object", "The VMs of the cluster, in numbers."),
             "vms.states": Key(
                 "object of number", "Number of VMs by state. A VM without an instance is down if it should run, else off."
@@ -284,6 +260,7 @@ OUTPUTS: dict[str, Output] = {
         },
         "status",
     ),
+    **json_cman.OUTPUTS,
     "check": Output(
         ARRAY,
         {

@@ -5,7 +5,8 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from corolistener.cli.json_keys import OBJECTS, OUTPUTS, Keys
+from corolistener.cli.json_keys import OBJECTS, OUTPUTS
+from corolistener.cli.json_types import Keys
 from corolistener.daemon.log_pages import escaped
 
 INTRODUCTION = """\

@@ -1,16 +1,17 @@
-"""Take this node out of the cluster. Its VMs are moved off first, as at every normal stop.
+"""Take this node out of the cluster, if the programs that use its daemon agree. Its VMs are moved off first.
 
 Without --remove it stays in the nodelist, and is a member again when corosync and corolistener are started.
 """
 
 import argparse
+import contextlib
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from corolistener.cli import ask, check_ring, founding, render, vm_words, waiting
-from corolistener.cli.verbs import EX_USAGE, Parser, complain
+from corolistener.cli.verbs import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.waiting import Seen
 from corolistener.client import Client, ClientError
 from corolistener.corosync.errors import CsError
@@ -21,17 +22,19 @@ from corolistener.effects.pull_server import ADMIT_S
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import NodeId
 
-BY_HAND = "because systemd does not run here"
-
 
 def arguments(parser: Parser) -> None:
-    """--remove, --forget, and how to go on."""
-    parser.add_argument("--remove", action="store_true", help="remove it from the nodelist, and do not start it again")
+    """--remove, --forget, --force, and how to go on."""
+    remove = parser.add_argument("--remove", action="store_true", help="remove it from the nodelist, and do not start it again")
     parser.add_argument(
         "--forget",
         action="store_true",
         help="with --remove: also put the cluster's files aside, so that it can join another one",
     )
+    parser.add_argument("--force", action="store_true", help="also if a program votes no, or the others lose their quorum")
+    wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until corosync has ended (usual)")
+    at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return when the vote has passed")
+    exclude(parser, at_once, wait, remove)
     founding.arguments(parser)
 
 
@@ -44,7 +47,7 @@ def run(args: argparse.Namespace) -> int:
     with ask.reader(args.config) as daemon:
         status = daemon.status()
         me = NodeId(status["node"]["id"])
-        if why := objection(daemon, status):
+        if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in daemon.request("vms", {"most": 0})["unmanaged"] if each["node"] in (None, me)]
     if not founding.confirmed(args, _plan(args, found, me, unmanaged)):
@@ -70,7 +73,9 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` where the quorum is"
     planned = daemon.request("plan", {"lose": [me]})
     if not planned["quorate"]:
-        return "without this node, the others have no quorum: start those that are off, or add a node first"
+        others = [each["id"] for each in status["nodes"] if each["id"] != me]
+        mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start those that are off first"
+        return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_words.enumerated(stay)}: `corolistener plan --lose {me}` says why"
     return ""
@@ -100,9 +105,10 @@ def put_aside(places: Sequence[Path]) -> None:
 
 
 def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequence[str]) -> Sequence[str]:
-    lines = ["move the VMs of this node off, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
+    lines = ["ask the programs that use corolistener here" + (", and overrule them" if args.force else "")]
+    lines += ["move the VMs of this node off, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
     lines += [f"leave {vm_words.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
-    lines.append("stop corolistener and corosync" if units.systemd() else f"wait until you have stopped both, {BY_HAND}")
+    lines.append("stop corolistener and corosync")
     if args.remove:
         lines.append(f"remove node {me} from the nodelist of all others")
         lines += ["disable corosync and corolistener"] if units.systemd() else []
@@ -112,37 +118,53 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
 
 
 def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
-    """Leave the ring, and be removed. If that fails, start again. Returns the exit status."""
+    """Leave the ring, and be removed. If the removal fails, start again. Returns the exit status."""
     before = units.observe() if units.systemd() else None
+    later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
+    if not _shut_down(args):
+        complain(f"not done after {args.timeout:g} s; if the vote has passed, it goes on: {later}")
+        return waiting.EX_NOT_YET
+    if not args.wait:
+        return 0
+    if before is not None:
+        units.leave()
+    if (status := waiting.until(args.timeout, lambda: _stopped(args), later)) or not args.remove:
+        return status
     try:
-        if before is not None:
-            print("stopping corolistener and corosync; with VMs, this may take minutes", flush=True)
-            units.leave()
-        elif status := waiting.until(args.timeout, lambda: _stopped(args), "nothing else was changed"):
-            return status
-        if args.remove:
-            cluster = found.cluster
-            conf, keys = Path(cluster.corosync_conf), founding.key_paths(found)
-            ask_removal(Pull(conf, keys, cluster.pull_port, timeout_s=ADMIT_S + 10), me)
-            print(f"node {me} is removed from the cluster")
+        conf, keys = Path(found.cluster.corosync_conf), founding.key_paths(found)
+        ask_removal(Pull(conf, keys, found.cluster.pull_port, timeout_s=ADMIT_S + 10), me)
     except BaseException:
         if before is not None:
             units.resume(before)
-        again = "it is started again" if before is not None else f"start corosync and corolistener again, {BY_HAND}"
-        complain(f"node {me} is still in the nodelist; {again}")
+        again = "it is started again" if before is not None else "start corosync and corolistener again"
+        complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` returns its vote")
         raise
+    print(f"node {me} is removed from the cluster")
     return 0
+
+
+def _shut_down(args: argparse.Namespace) -> bool:
+    """Request the staged shutdown. Returns False after the timeout. Raises RequestRefused, ClientError."""
+    wanted = {"removed": args.remove, "forced": args.force, "drain": True, "wait": args.wait}
+    ends = time.monotonic() + args.timeout
+    with ask.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
+        try:
+            answer = daemon.request("leave", wanted, render.Progress())
+        except ClientError:
+            if time.monotonic() < ends:
+                raise
+            return False
+    for veto in answer["overruled"]:
+        print(f"overruled: {veto['name'] or 'a program'} (pid {veto['pid']}): {veto['reason']}")
+    return True
 
 
 def _stopped(args: argparse.Namespace) -> Seen:
     """Judge whether corolistener and corosync have ended here."""
-    try:
-        with ask.reader(args.config):
-            return Seen(f"stop corolistener, then corosync, {BY_HAND}")
-    except ClientError:
-        pass
+    with contextlib.suppress(ClientError), ask.reader(args.config):
+        return Seen("corolistener is ending")
     try:
         check_ring.ask()
     except CsError:
         return Seen("corolistener and corosync have ended", 0)
-    return Seen(f"stop corosync, {BY_HAND}")
+    return Seen("corosync is ending")

@@ -1,5 +1,7 @@
 """Texts for people: the meaning of codes. Only this module turns a code into a sentence."""
 
+import os
+import sys
 from collections.abc import Iterator, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
@@ -99,6 +101,29 @@ CLOSED = {
     "settings": "its settings say so",
 }
 """Why a node gets no VMs (core/status/vms)."""
+MEMBERSHIP = {
+    "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
+    "member": "member",
+    "leaving": "member, leaving",
+    "disallowed": "disallowed: it was away while the others went on",
+    "dead": "not a member",
+}
+"""The state of a node (core/status/roster)."""
+AWAITS = {
+    "verdict": "the master admits it when it has released what it held and has the corosync.conf in force",
+    "eviction": "it has outdated VMs; the master removes it from the ring if it cannot destroy them",
+    "operator": "it has outdated VMs and is not removed automatically: repair its libvirt, or use `corolistener kill`",
+    "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
+    "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
+}
+"""What ends the state `disallowed` (core/status/roster)."""
+RED, GREEN, YELLOW = 31, 32, 33
+
+
+def coloured(text: str, colour: int) -> str:
+    """Return the text in a colour if standard output is a terminal that shows colours, and NO_COLOR is not set."""
+    wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    return f"\033[{colour}m{text}\033[0m" if wanted else text
 
 
 def word(words: dict[str, str], code: object) -> str:
@@ -164,7 +189,12 @@ class Progress:
     def line(self, progress: dict[str, Any]) -> str:
         """The line for one progress frame (wire/control.py, PROGRESS)."""
         match progress.get("code"):
+            case "votes":
+                return f"the votes of node {progress.get('node')} become {progress.get('votes')}"
+            case "leaving":
+                return "stopping corolistener and corosync; with VMs, this may take minutes"
             case "offered":
+                self._stored = 0
                 return f"version {progress.get('version')} is offered to the members"
             case "stored":
                 self._stored += 1

@@ -22,9 +22,10 @@ def run(args: argparse.Namespace) -> int:
     """Print the status and return 0. Raises ClientError if the daemon cannot be reached."""
     with ask.reader(args.config) as daemon:
         status = daemon.status()
-        with contextlib.suppress(RequestRefused):  # an older daemon does not know `vms`
+        with contextlib.suppress(RequestRefused):  # an older daemon does not know these requests
             told = daemon.request("vms", {"most": 0})
             status["vms"] = {key: told[key] for key in ("states", "owed", "nodes")}
+            status["info"] = daemon.request("info", {})
     if args.json:
         ask.tell_state(status, True)
         print(json.dumps(status, indent=2))
@@ -51,6 +52,7 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "upgrade", _upgrade(status["level"], status["held_back_by"])
     yield "node", f"{node['id']} {node['name']} {node['address']}".replace("  ", " ")
     yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
+    yield from _membership(status)
     yield from _corosync(status)
     if status.get("unusable"):  # an older daemon does not send this key
         yield "settings", f"the last good ones are used: {status['unusable']}"
@@ -95,6 +97,26 @@ def _upgrade(level: int, nodes: list[int]) -> str:
     """Show which members must be upgraded before the cluster uses everything that the newest version can do."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
     return f"the cluster uses protocol level {level}, because {who} no higher one yet"
+
+
+def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield what `cman_tool status` showed."""
+    if (info := status.get("info")) is None:
+        return
+    names, state = vm_words.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
+    yield "membership", f"{state}; {info['members']} of {len(names)} nodes are members, generation {info['generation']}"
+    blocked = "" if info["quorate"] else f", {render.coloured('Activity blocked', render.RED)}"
+    votes = f"{info['votes']} of {info['expected']} expected, this node has {info['node_votes']}"
+    yield "votes", f"{votes}, quorum {info['quorum']}{blocked}"
+    for node in info["voteless"]:
+        yield "no vote", f"{vm_words.called(names, node)}: `corolistener votes 1 --node {node}` gives it one"
+    if len(info["addresses"]) > 1:
+        yield "addresses", " ".join(info["addresses"])
+    for label, key in (("flags", "flags"), ("ports bound", "ports")):
+        if info[key]:
+            yield label, " ".join(map(str, info[key]))
+    for node, awaited in info["awaits"].items():
+        yield "disallowed", f"{vm_words.called(names, int(node))}: {render.word(render.AWAITS, awaited)}"
 
 
 def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:

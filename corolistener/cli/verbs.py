@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 import corolistener
-from corolistener.cli import listing
+from corolistener.cli import listing, watch
 from corolistener.cli.place import PATH
 from corolistener.errors import ConfigError, CorolistenerError
 
@@ -45,6 +45,15 @@ VERBS = {
     "hooks": "keep libvirt from starting VMs where they are not placed: install, status",
     "panic": "stop every decision about VMs, in the whole cluster: --reason TEXT",
     "recover": "end a panic",
+    "nodes": "list the nodes with their state and the time when they joined",
+    "services": "list the programs that are connected to this node's daemon",
+    "wait": "wait until this node is a member; -q: until the cluster has a quorum",
+    "expected": "set the expected votes: take votes from absent nodes, or return them",
+    "votes": "set the votes of a node",
+    "kill": "end corosync on other nodes at once",
+    "version": "show versions; -r: put this node's edited corosync.conf into force",
+    "debug": "set a log level while the daemon runs",
+    "convert": "print corosync.conf and settings for a cluster.conf of cman",
     "journal": "save the last steps of this node's daemon for `replay`; list the saved journals",
     "replay": "show what the core decided, and decides again, from a saved journal",
     "simulate": "play a story or a seed in a virtual cluster, and show what its nodes say and do",
@@ -108,7 +117,7 @@ class Parser(argparse.ArgumentParser):
     def _check_value(self, action: argparse.Action, value: object) -> None:
         if action.choices is not None and value not in action.choices:
             known = [str(choice) for choice in action.choices]
-            what = "verb" if isinstance(action, argparse._SubParsersAction) else "/".join(action.option_strings)
+            what = "verb" if isinstance(action, argparse._SubParsersAction) else "/".join(action.option_strings) or action.dest
             self.error(f"unknown {what} {value!r}" + (nearest(str(value), known) or f"; one of {', '.join(known)}"))
 
 
@@ -164,8 +173,8 @@ def run(words: Sequence[str]) -> int:
 def _understood(args: argparse.Namespace) -> int:
     if args.list:
         return _list(args)
-    if args.json:
-        complain("--json belongs to -l, or behind a verb")
+    if args.json or args.watch:
+        complain(f"{'--json' if args.json else '--watch'} belongs to -l, or behind a verb")
         return EX_USAGE
     if args.verb is None:
         complain(f"a verb is missing: one of {', '.join(VERBS)}; --help says more")
@@ -180,7 +189,7 @@ def _list(args: argparse.Namespace) -> int:
     if args.verb is not None:
         complain(f"-l takes no verb: {args.verb!r}")
         return EX_USAGE
-    return listing.run(args.json, args.config)
+    return _run(lambda: listing.run(args.json, args.config), args)
 
 
 def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
@@ -188,10 +197,18 @@ def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
     own = Parser(f"{PROGRAM} {verb}", description=str(module.__doc__).partition("\n\n")[0])
     own.set_defaults(config=config)
     module.arguments(own)
+    watch.offer(own, verb)
     args = own.parse_all(words)
+    return _run(lambda: module.run(args), args)
+
+
+def _run(command: Callable[[], int], args: argparse.Namespace) -> int:
+    def again() -> int:
+        _complaints.clear()
+        return command()
+
     with interruptible():
-        status: int = module.run(args)
-    return status
+        return watch.repeat(again, args.json) if getattr(args, "watch", False) else command()
 
 
 def module_of(verb: str) -> ModuleType:
@@ -236,13 +253,14 @@ def parser() -> Parser:
     verbs = "\n".join(f"  {verb:{width}}  {text}" for verb, text in VERBS.items())
     own = Parser(
         PROGRAM,
-        usage=f"{PROGRAM} [--config FILE] VERB ...\n       {PROGRAM} [--config FILE] -l [--json]",
+        usage=f"{PROGRAM} [--config FILE] VERB ...\n       {PROGRAM} [--config FILE] -l [--json] [--watch]",
         epilog=f"verbs (each knows --help):\n{verbs}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     own.set_defaults(config=None)
     own.add_argument("-l", "--list", action="store_true", help="list the nodes, the master and the priorities")
     own.add_argument("--json", action="store_true", help="with -l: the same and more, for programs")
+    watch.offer(own, "-l")
     own.add_argument("--version", action="version", version=f"{PROGRAM} {corolistener.__version__}")
     own.add_argument("verb", nargs="?", metavar="VERB", help=argparse.SUPPRESS)
     own.add_argument("rest", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)

@@ -3,6 +3,7 @@
 The severity of a line, docs/log.md and the manual page corolistener-log(7) all come from here (daemon/log_pages)."""
 
 from corolistener.daemon.catalogue_clients import CLIENTS
+from corolistener.daemon.catalogue_cman import CMAN
 from corolistener.daemon.catalogue_entry import CRITICAL, ERROR, INFO, WARNING, Entry
 from corolistener.daemon.catalogue_history import HISTORY
 from corolistener.daemon.catalogue_vms import VMS
@@ -10,6 +11,7 @@ from corolistener.daemon.catalogue_vms import VMS
 CATALOGUE: dict[str, Entry] = {
     **HISTORY,
     **CLIENTS,
+    **CMAN,
     **VMS,
     "absent": Entry(
         WARNING,

@@ -17,7 +17,7 @@ from corolistener.core.model.config import Cluster
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import behind, conf_edits, kept_uri, last_good, let_go, start
+from corolistener.daemon import behind, cman, conf_edits, kept_uri, last_good, let_go, start
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.control import ControlServer
 from corolistener.daemon.estate import WATCHDOG
@@ -29,6 +29,7 @@ from corolistener.daemon.operators import Operators
 from corolistener.daemon.sdnotify import Notifier, take_kept
 from corolistener.daemon.services import Services
 from corolistener.daemon.settings import Settings
+from corolistener.daemon.shutdown import Shutdown
 from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
@@ -124,6 +125,7 @@ async def _live(
     operators.unmanaged, operators.edit, operators.guarded = node.estate.unmanaged, node.estate.edit, node.estate.guarded
     control = ControlServer(settings.paths.run, settings.control.group or "", operators)
     services = Services(node, control.sessions)
+    shutdown = cman.serve(operators, control.sessions)
     await control.start()
     node.unusable = str(wrong or "")
     await node.open()
@@ -131,25 +133,16 @@ async def _live(
         await asyncio.to_thread(_keep_settings, settings, path, log)
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
-    endless = {
-        "chronicling": history.follow(node.pump, operators.status),
-        "feeding": _feed(notifier, node),
-        "telling": behind.tell(node),
-        "surveying": _survey(node),
-        "watching": conf_edits.watch(node),
-        "reminding": _remind(node),
-        "probing": node.probes.run(),
-        **services.endless(),
-    }
+    endless = {**_endless(node, operators, history, shutdown), **services.endless()}
     tasks = [connecting, *listening, *(_begin(node, name, work) for name, work in endless.items())]
-    (shell := _Shell(path, node, operators)).catch_signals(early)
+    (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
     history.start()
     notifier.ready()
     connecting.add_done_callback(lambda task: node.left.set())
     asyncio.get_running_loop().set_exception_handler(partial(_unexpected, node))
     try:
-        await node.left.wait()
+        await shutdown.finished()
     finally:
         notifier.stopping()
         outcomes = await _ended(tasks)
@@ -163,6 +156,20 @@ async def _live(
     node.claim.close()
     log.say("stopped", kept=shell.kept)
     return 0
+
+
+def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:
+    """Return the work that runs as long as the daemon, by name."""
+    return {
+        "chronicling": history.follow(node.pump, operators.status),
+        "feeding": _feed(node.notifier, node),
+        "tracking": shutdown.tracker.run(),
+        "telling": behind.tell(node),
+        "surveying": _survey(node),
+        "watching": conf_edits.watch(node),
+        "reminding": _remind(node),
+        "probing": node.probes.run(),
+    }
 
 
 async def _ended(tasks: Sequence[asyncio.Task[None]]) -> list[BaseException | None]:
@@ -276,8 +283,8 @@ async def _listen(server: PullServer, settings: Settings, node: Node) -> None:
 class _Shell:
     """Handles signals. `kept`: the process ends without releasing anything, because the next process takes over."""
 
-    def __init__(self, path: str | None, node: Node, operators: Operators) -> None:
-        self._path, self._node, self._operators = path, node, operators
+    def __init__(self, path: str | None, node: Node, operators: Operators, shutdown: Shutdown) -> None:
+        self._path, self._node, self._operators, self._shutdown = path, node, operators, shutdown
         self.kept = False
         self._again = False
         self._reloading: asyncio.Task[None] | None = None
@@ -303,6 +310,8 @@ class _Shell:
             self._node.left.set()
         elif self._node.pump.broken is not None:
             self._node.left.set()  # a broken node has released everything, and cannot leave gracefully
+        elif self._shutdown.departing:
+            self._shutdown.departing = False  # only a second signal ends the wait for the VMs
         else:
             self._node.take([LeaveAsked()])
 

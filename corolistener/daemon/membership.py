@@ -39,6 +39,7 @@ AGAIN_S = 0.01
 RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
 RENUMBERED_S = 1.0
 MOST_UNSENT = 256
+EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
 TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
 
 _DEPARTURES = {
@@ -308,7 +309,7 @@ class Membership:
                     nodes = _sorted({p.node for p in members}), _sorted({p.node for p in joined})
                     found.append(events.GroupChanged(*nodes, gone, there))
                 case cpg.RingChanged(ring, nodes):
-                    found.append(events.RingChanged(_ring(ring), _sorted(nodes)))
+                    found.append(events.RingChanged(_ring(ring), _sorted(nodes), int(time.time())))
                 case _:
                     pass
         self._post(found)
@@ -396,7 +397,7 @@ class Membership:
         try:
             match action:
                 case KillNode():
-                    await asyncio.to_thread(_kill, action.node)
+                    await asyncio.to_thread(kill, action.node, EVICTED)
                 case TellExpected():
                     await asyncio.to_thread(_expect, action.votes)
                 case StopCorosync():
@@ -417,9 +418,16 @@ def _others() -> tuple[NodeId, ...]:
         return ()
 
 
-def _kill(node: NodeId) -> None:
+def kill(node: NodeId, reason: str) -> None:
+    """End corosync on a node, which logs the reason. Blocks. Raises CsError."""
     with cfg.Cfg() as handle:
-        handle.kill_node(node, "corolistener: it was left behind, and cannot put its VMs in order")
+        handle.kill_node(node, reason)
+
+
+def set_expected(votes: int) -> None:
+    """Set the votes that votequorum expects on all nodes. Blocks. Raises CsError."""
+    with votequorum.VoteQuorum() as handle:
+        handle.setexpected(votes)
 
 
 def _expect(votes: int) -> None:

@@ -320,6 +320,7 @@ class Node:
                 grace_ms=fencing.grace_ms,
                 restart_ms=fencing.restart_ms,
                 hello_ms=fencing.hello_ms,
+                reconcile_ms=fencing.reconcile_ms,
                 margin_ms=fencing.margin_ms,
                 start_grace_ms=int(fencing.start_grace_s * 1000),
             )

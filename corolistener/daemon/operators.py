@@ -62,7 +62,7 @@ class Operators:
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
         node.answered = self._answered
         if pull is not None:
-            newcomers = Newcomers(node, lambda change: self._change(change, lambda _: None))
+            newcomers = Newcomers(node, lambda change: self.change(change, lambda _: None))
             pull.admit, pull.dismiss = newcomers.admit, newcomers.dismiss
 
     def status(self) -> Frame:
@@ -97,7 +97,7 @@ class Operators:
             case "join-token":
                 return self._join_token(_whole(args, "adds", NODES_MOST, 0))
             case _:
-                return await self._change(change_of(verb, args), progress)
+                return await self.change(change_of(verb, args), progress)
 
     async def _order(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
         """Pass an operator request to the core. Only a new policy for an unmanaged VM of this node is written here."""
@@ -169,7 +169,8 @@ class Operators:
             await asyncio.sleep(LOOK_S)
         return True
 
-    async def _change(self, change: Change, progress: Progress) -> Frame:
+    async def change(self, change: Change, progress: Progress) -> Frame:
+        """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
         fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
         done: Frame = {name: int(text) for name, text in fields.items()}
         if self.node.pump.core.state.changes.probation is not None:

@@ -142,6 +142,7 @@ class Fencing:
     margin_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 1000
     restart_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 5000
     hello_ms: Annotated[int, kinds.milliseconds(100, 600_000)] = 2000
+    reconcile_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000)] = 90_000
     watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000)] = 10_000
     watchdog: Annotated[Literal["required", "automatic", "off"], kinds.one_of("required", "automatic", "off")] = "automatic"
     watchdog_device: Annotated[str, kinds.PATH] = "/dev/watchdog"
@@ -184,9 +185,10 @@ class Vms:
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """[control]: the group that may use the client socket; None: only root."""
+    """[control]: the group that may use the client socket; None: only root. How long programs may vote on a shutdown."""
 
     group: Annotated[str | None, kinds.GROUP] = None
+    shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000)] = 5000
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,6 +293,7 @@ class Settings:
             grace_ms=given.grace_ms,
             restart_ms=given.restart_ms,
             hello_ms=given.hello_ms,
+            reconcile_ms=given.reconcile_ms,
             margin_ms=given.margin_ms,
             start_grace_ms=int(given.start_grace_s * 1000),
         )

@@ -100,6 +100,16 @@ def leave() -> None:
         _must("stop", unit, limit_s=LEAVE_S)
 
 
+def stop_soon() -> None:
+    """Stop both units, and return before they have stopped, so that the daemon can call this. Raises EffectError."""
+    _must("stop", "--no-block", *UNITS)
+
+
+def stops_corosync() -> bool:
+    """Return whether systemd is stopping corosync at this moment. Raises EffectError."""
+    return systemd() and _run("is-active", UNITS[0]).stdout.strip() == "deactivating"
+
+
 def stop_corosync() -> None:
     """Stop corosync until it is started again, but not the daemon, which a normal stop would also stop (PartOf= in its unit).
     Raises EffectError."""

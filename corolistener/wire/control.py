@@ -65,8 +65,9 @@ Membership (behaviour/cman.md). The first three belong to the client socket:
     reply-shutdown   yes (true, false) and reason: a voter's answer to the event TRY_SHUTDOWN
     expected         votes
     votes            node, votes
-    kill             node, reason
-    leave            removed, forced (true, false)
+    kill             node, and if wanted reason, and forced: also if it costs the quorum
+    leave            removed, forced (true, false). If wanted drain: VMs are moved off and are no veto; wait: false answers
+                     after the vote, not at the end. Answers {overruled}: each {name, pid, reason}
     reload           distributes this node's corosync.conf
     debug            room, level
 
@@ -167,6 +168,8 @@ VERBS = {
 CLIENT_ONLY = ("subscribe", "bind", "unbind")
 """Events and messages do not use the admin socket, because it has few places and no limit of time."""
 PROGRESS = {
+    "votes": ("node", "votes"),
+    "leaving": (),
     "offered": ("version",),
     "stored": ("node", "members"),
     "not-stored": ("node", "members", "why"),

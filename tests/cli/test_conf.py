@@ -28,7 +28,7 @@ def completed(*words: str) -> set[str]:
 corolistener() {{
     case "$1 $2" in
         "config log") printf '%8s  2026-01-01\\n' 2 3 ;;
-        "node list") printf '%s  name\\n' id 7 13 ;;
+        "nodes -F") printf '%s\\n' '0 quorum-device' '7 n7' '13 $(false)' ;;
         "vm list") printf '%s\\n' web db ;;
     esac
 }}
@@ -79,16 +79,18 @@ def test_options_before_a_verb_are_passed_over() -> None:
 def test_versions_nodes_and_values_are_completed() -> None:
     assert {"2", "3"} <= completed("config", "revert", "")
     assert {"7", "13"} <= completed("node", "remove", "")
-    assert "id" not in completed("node", "remove", "")
+    assert completed("kill", "13", "n") == {"n7"}
     assert completed("node", "edit", "7", "--replication", "") == {"on", "off"}
     assert completed("node", "add", "--name", "") == set()
     assert {"web", "db"} <= completed("vm", "stop", "")
     assert "name" not in completed("vm", "stop", "")
     assert (
-        completed("vm", "start", "web", "--on", "") == completed("drain", "") - {"--config", *options("drain")} == {"7", "13"}
+        completed("vm", "start", "web", "--on", "")
+        == completed("drain", "") - {"--config", *options("drain")}
+        == {"7", "n7", "13"}
     )
     assert completed("maintenance", "7", "") >= {"on", "off"}
-    assert completed("plan", "--lose", "") == completed("fence", "--test", "") == {"7", "13"}
+    assert completed("plan", "--lose", "") == completed("fence", "--test", "") == {"7", "n7", "13"}
 
 
 NAMES = ("My VM", "Büro 2", "a/b", "O'Brien", 'say "no" 2', "-dash", "日本 1", "$x", "web")

@@ -12,13 +12,16 @@ from daemon.chronicled import Chronicled
 from daemon.simulated import simulated
 
 from corolistener.cli import json_page
-from corolistener.cli.json_keys import OBJECTS, OUTPUTS, Key, Keys
+from corolistener.cli.json_keys import OBJECTS, OUTPUTS
+from corolistener.cli.json_types import Key, Keys
 from corolistener.cli.verbs import VERBS, Parser, module_of
+from corolistener.client import connect
 from corolistener.ids import NodeId
 from corolistener.sim.cluster import world
 
 from .conftest import Type
 from .test_config import CONF
+from .test_convert import EXAMPLE
 from .test_events import store as store
 
 MAN = Path(__file__).parents[2] / "docs/man"
@@ -111,6 +114,9 @@ def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, ro
     found |= asked(typed, (f"journal list --config {root}/state.toml",))
     with simulated(str(root / "run"), *CLUSTER, me=2) as scene:
         scene.operators.unmanaged = lambda: [("printer", "it is not marked")]
+        with connect(str(root / "run")) as program:
+            program.status()
+            found |= asked(typed, ("services", "nodes", "version", f"convert {EXAMPLE}"))
         for faults in (LINK, REPAIR, FAULTS, LOSS, PROOF):
             if faults is not REPAIR:  # with a missing link, the quorum comes and goes
                 found |= asked(typed, ("plan --lose n3", "plan --lose n1"))

@@ -14,6 +14,7 @@ from corolistener.core.protocol.events import OrderAsked
 from corolistener.core.protocol.requests import MaintenanceOrder, Order, StartOrder, StopOrder
 from corolistener.core.status.node import Status
 from corolistener.daemon.operators import Operators
+from corolistener.daemon.roster import RosterRequests
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.script import Teller
 
@@ -132,6 +133,7 @@ def simulated(run_dir: str, *commands: str, me: int = 1) -> Iterator[Scene]:
     scene = Scene(commands, NodeId(me))
     operators = scene.operators = Operators(scene.node, None)  # type: ignore[arg-type]
     with serving(run_dir, operators) as server:
+        RosterRequests(scene.node, server.sessions, bytes, bool)  # type: ignore[arg-type]
         scene.loop = server._listeners[0].get_loop()
         living = asyncio.run_coroutine_threadsafe(scene.live(), scene.loop)
         try:

@@ -77,7 +77,7 @@ def lived(tmp_path: Path, corosync_conf: Path) -> Callable[[Callable[[Said], Awa
     def lived(story: Callable[[Said], Awaitable[None]]) -> str:
         async def run() -> None:
             node = Said(log, corosync_conf)
-            main._Shell(None, node, None).catch_signals()  # type: ignore[arg-type]
+            main._Shell(None, node, None, None).catch_signals()  # type: ignore[arg-type]
             await story(node)
 
         path = tmp_path / "log"

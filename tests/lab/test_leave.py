@@ -2,8 +2,10 @@
 
 import json
 import re
+from pathlib import Path
 
-from lab.cluster import SEED, daemon_argv, wait_for
+from corolistener.effects.units import ALONE, UNITS
+from lab.cluster import SEED, Cluster, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, refused, runtime_versions, settled
 from lab.test_init import AUTHKEY, KEY, SETTINGS, ended, founded, fresh, typed
@@ -15,12 +17,7 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
     n2, n4, n8 = cluster.nodes
     settled(cluster, n4)
 
-    def stops(node: object) -> None:
-        n4.stop_daemon()
-        n4.stop_corosync()
-
-    with typed(n4, "leave", "--remove", "--forget", start=stops, asks="stop corolistener") as running:
-        said = ended(n4, running)
+    said = n4.cli("leave", "--remove", "--forget").stdout
     assert "node 4 is removed from the cluster" in said
     wait_for(lambda: everything(n2), "n2 is master")
     settled(cluster, n2, [n2, n8])
@@ -40,12 +37,9 @@ def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluste
     with typed(n3, *words, token=token) as running:
         ended(n3, running)
 
-    def stops(node: object) -> None:
-        n3.stop_daemon()
-        n3.stop_corosync()
-
-    with typed(n3, "leave", "--remove", "--forget", start=stops, asks="stop corolistener") as running:
-        assert "node 3 is removed from the cluster" in ended(n3, running)
+    for unit in ("daemon", "corosync"):
+        n3.path(f"/run/lab/{unit}.stop").touch()  # as systemd does when the daemon asks it: no restart
+    assert "node 3 is removed from the cluster" in n3.cli("leave", "--remove", "--forget").stdout
     wait_for(lambda: everything(n2), "n2 is master")
     assert runtime_versions(n2).keys() == {2}
 
@@ -54,3 +48,26 @@ def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluste
     assert found, again
     with typed(n3, *words, token=found[1]) as running:
         assert "is a member of cluster lab with equal settings" in ended(n3, running)
+
+
+def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Path) -> None:
+    """Both units have Restart=always."""
+    (host,) = rack.add_hosts(1)
+    host.put(package, "/root")
+    host.run(["dpkg", "--install", f"/root/{package.name}"])
+    host.run(["corolistener", "init", "--yes"])
+    daemon = host.show("corolistener", "MainPID")
+    host.run(["systemctl", ALONE, "stop", "corosync"])
+    host.run(["systemctl", ALONE, "start", "corosync"])
+    host.run(["corolistener", "wait", "-q"])
+    assert host.show("corolistener", "MainPID") == daemon, "a stop of corosync alone is no shutdown of the node"
+
+    def stopped() -> bool:
+        return {host.show(unit, "ActiveState")["ActiveState"] for unit in UNITS} <= {"inactive", "failed"}
+
+    for door in ("corolistener leave --force --no-wait", "corosync-cfgtool -H"):
+        host.run(["systemctl", "start", *UNITS])
+        host.run(["corolistener", "wait", "-q"])
+        host.run(["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32", "60000"])
+        host.run(door.split())
+        wait_for(stopped, f"{door} stops both units")

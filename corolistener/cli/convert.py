@@ -1,0 +1,52 @@
+"""Print the corosync.conf and the settings that correspond to a cluster.conf of cman, and what has no counterpart.
+
+It changes nothing and needs no daemon.
+"""
+
+import argparse
+import json
+import sys
+from pathlib import Path
+
+from corolistener.cli.place import PATH
+from corolistener.cli.verbs import Parser, complain
+from corolistener.coroconf.cman import convert
+from corolistener.daemon.asked import one_line
+from corolistener.errors import ConfigError
+
+BYTES_MOST = 1 << 22
+
+
+def arguments(parser: Parser) -> None:
+    """FILE, --only, --json"""
+    parser.add_argument("file", metavar="FILE", help="usually /etc/cluster/cluster.conf; - is standard input")
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("--only", choices=("corosync", "settings"), help="print one file; the notes go to standard error")
+    form.add_argument("--json", action="store_true", help="for programs; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0. Raises ConfigError if the file cannot be read or converted."""
+    converted = convert(_read(args.file), args.file)
+    if args.json:
+        print(json.dumps(converted._asdict(), indent=2))
+    elif args.only:
+        print(getattr(converted, args.only), end="")
+        for note in converted.notes:
+            complain(one_line(note))
+    else:
+        print(f"# ---- /etc/corosync/corosync.conf\n{converted.corosync}")
+        print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}")
+        print("\n# ".join(["# ---- notes", *map(one_line, converted.notes)]))
+    return 0
+
+
+def _read(path: str) -> bytes:
+    try:
+        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
+            text = file.read(BYTES_MOST + 1)
+    except OSError as error:
+        raise ConfigError(path, 0, f"cannot be read: {error.strerror}") from None
+    if len(text) > BYTES_MOST:
+        raise ConfigError(path, 0, f"not a cluster.conf: it has more than {BYTES_MOST} bytes")
+    return text

@@ -1,0 +1,20 @@
+"""Set how much a part of this node logs, until that part restarts."""
+
+import argparse
+
+from corolistener.cli import ask
+from corolistener.cli.verbs import Parser
+from corolistener.daemon.log_levels import LEVELS, ROOMS
+
+
+def arguments(parser: Parser) -> None:
+    """ROOM LEVEL"""
+    parser.add_argument("room", metavar="ROOM", choices=ROOMS, help="; ".join(f"{room}: {ROOMS[room]}" for room in ROOMS))
+    parser.add_argument("level", metavar="LEVEL", choices=LEVELS, help=f"{', '.join(LEVELS)}; info is usual")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0. Raises RequestRefused, ClientError."""
+    ask.request(args.config, "debug", {"room": args.room, "level": args.level})
+    print(f"{args.room} logs at level {args.level} on this node")
+    return 0

@@ -1,0 +1,71 @@
+"""The part of the catalogue of JSON keys (cli/json_keys) about the verbs that replace cman_tool."""
+
+from corolistener.cli import render
+from corolistener.cli.json_types import ARRAY, OBJECT, Key, Keys, Output
+
+VERSIONS: Keys = {
+    "version": Key("string", "Version of the daemon."),
+    "protocol": Key("number", "Highest protocol level that this daemon knows."),
+    "config_version": Key("number", "Version of the corosync.conf in force."),
+}
+INFO: Keys = {
+    **VERSIONS,
+    "cluster": Key("string", "Name of the cluster."),
+    "node": Key("number", "Id of this node."),
+    "addresses": Key("array of string", "Its ring addresses, one for each link."),
+    "generation": Key("number", "Sequence number of corosync's ring; 0 without corosync."),
+    "member": Key("boolean", "Whether this node is a member and not disallowed."),
+    "state": Key("string", "State of this node.", render.MEMBERSHIP),
+    "quorate": Key("boolean", "Whether this partition has a quorum."),
+    "members": Key("number", "Number of members that are not disallowed."),
+    "votes": Key("number", "Votes in the ring, with those that the quorum device casts."),
+    "node_votes": Key("number", "Votes of this node."),
+    "expected": Key("number", "Expected votes."),
+    "quorum": Key("number", "Votes that a quorum needs."),
+    "master": Key("number or null", "Id of the master."),
+    "flags": Key("array of string", "Those of two_node, disallowed, shutdown and panic that apply."),
+    "ports": Key("array of number", "Ports that programs on this node have bound."),
+    "disallowed": Key("array of number", "Ids of the disallowed nodes."),
+    "awaits": Key("object of string", "By the id of each disallowed node: what it waits for.", render.AWAITS),
+    "voteless": Key("array of number", "Ids of the members that have no vote."),
+}
+GONE = {"farewell": "it left gracefully", "lost": "it was lost or killed, or its daemon stopped answering"}
+OUTPUTS = {
+    "nodes": Output(
+        ARRAY,
+        {
+            "id": Key("number", "Id of the node; 0 is the quorum device."),
+            "name": Key("string", "Its name; may be empty."),
+            "addresses": Key("array of string", "Its ring addresses, one for each link."),
+            "votes": Key("number", "Its votes."),
+            "expected": Key("number or null", "Expected votes of the ring. Null if it is not in the ring."),
+            "state": Key("string", "Its state.", render.MEMBERSHIP),
+            "incarnation": Key("number", "Sequence number of the ring in which its daemon joined; 0 if it is not here."),
+            "joined": Key("number or null", "When its daemon joined, in seconds since 1970 by its own clock."),
+            "leave_reason": Key("string or null", "Why it is not here, if this daemon saw it go.", GONE),
+            "priority": Key("number", "Its priority."),
+            "role": Key("string", "master, slave, none or device."),
+        },
+    ),
+    "services": Output(
+        ARRAY,
+        {
+            "name": Key("string", "The name that the program has chosen; may be empty."),
+            "pid": Key("number", "Its process."),
+            "uid": Key("number", "Its user."),
+            "socket": Key("string", "client or admin."),
+            "ports": Key("array of number", "The ports that it has bound."),
+            "subscribed": Key("boolean", "Whether it gets events."),
+            "voter": Key("boolean", "Whether a shutdown waits for its answer."),
+        },
+    ),
+    "version": Output(OBJECT, VERSIONS),
+    "convert": Output(
+        OBJECT,
+        {
+            "corosync": Key("string", "Text of corosync.conf."),
+            "settings": Key("string", "Text of corolistener.toml. It may contain passwords."),
+            "notes": Key("array of string", "What was left out or must be checked, for people."),
+        },
+    ),
+}

@@ -1,0 +1,22 @@
+"""End corosync on other nodes at once. The cluster treats them as lost, and fences them if they may run VMs."""
+
+import argparse
+
+from corolistener.cli import ask, vm_words
+from corolistener.cli.verbs import Parser
+
+
+def arguments(parser: Parser) -> None:
+    """NODE..., --reason, --force"""
+    parser.add_argument("nodes", metavar="NODE", nargs="+", help="id or name")
+    parser.add_argument("--reason", metavar="TEXT", help="for the log of corosync on that node")
+    parser.add_argument("--force", action="store_true", help="also if the other nodes lose their quorum")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0 when all nodes have left the ring. Raises RequestRefused at the first node that stays, ClientError."""
+    names = ask.node_names(args.config)
+    for node in ask.node_ids(args.config, args.nodes):
+        ask.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})
+        print(f"{vm_words.called(names, node)} is removed from the ring", flush=True)
+    return 0

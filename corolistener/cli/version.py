@@ -1,0 +1,29 @@
+"""Show the versions of the daemon, its protocol and corosync.conf. With -r, put this node's edited file into force."""
+
+import argparse
+import json
+
+from corolistener.cli import ask
+from corolistener.cli.verbs import Parser
+
+
+def arguments(parser: Parser) -> None:
+    """-r, --json"""
+    form = parser.add_mutually_exclusive_group()
+    words = "distribute this node's corosync.conf and reload it; its config_version must be higher"
+    form.add_argument("-r", "--reload", action="store_true", help=words)
+    form.add_argument("--json", action="store_true", help="for programs; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0. Raises RequestRefused, ClientError."""
+    if args.reload:
+        ask.change(args.config, "reload", {})
+        return 0
+    with ask.reader(args.config) as daemon:
+        info = daemon.request("info", {})
+    if args.json:
+        print(json.dumps({key: info[key] for key in ("version", "protocol", "config_version")}, indent=2))
+    else:
+        print(f"{info['version']} config {info['config_version']} protocol {info['protocol']}")
+    return 0

@@ -1,0 +1,35 @@
+"""Set the votes of a node, in corosync.conf of all members. The expected votes follow."""
+
+import argparse
+from typing import Any
+
+from corolistener.cli import ask, render
+from corolistener.cli.verbs import Parser, complain
+
+
+def arguments(parser: Parser) -> None:
+    """N, --node"""
+    parser.add_argument("votes", metavar="N", type=number, help="0: the node does not count for the quorum")
+    parser.add_argument("--node", metavar="NODE", help="id or name; this node if left out")
+
+
+def number(text: str) -> int:
+    """The type of a number of votes."""
+    if not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise argparse.ArgumentTypeError(f"expected a number of votes, found {text!r}")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0 when corosync.conf of all members has the change. Raises RequestRefused, ClientError."""
+    node = {} if args.node is None else {"node": ask.node_id(args.config, args.node)}
+    return change(args.config, "votes", {"votes": args.votes, **node})
+
+
+def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
+    """Request a change of votes, print its steps and its result, and return 0."""
+    answer = ask.request(config, verb, args, render.Progress())
+    print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
+    if warning := render.narrow(answer):
+        complain(warning)
+    return 0

@@ -1,0 +1,40 @@
+"""Wait until this node is a member, also while its daemon does not run yet. The exit status is 2 after the timeout."""
+
+import argparse
+
+from corolistener.cli import ask, render, waiting
+from corolistener.cli.verbs import Parser
+from corolistener.cli.waiting import Seen
+from corolistener.client import ClientError
+
+EX_TIMEOUT = 2
+"""As with cman_tool, for which the start scripts of its users were written."""
+
+
+def arguments(parser: Parser) -> None:
+    """-q, --timeout"""
+    parser.add_argument("-q", "--quorate", action="store_true", help="also wait until the cluster has a quorum")
+    waiting.limit(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Return 0 or EX_TIMEOUT. Raises ConfigError, and ClientError if this user may not ask the daemon."""
+    status = waiting.until(args.timeout, lambda: _look(args), "`corolistener check` looks for the reason")
+    return EX_TIMEOUT if status == waiting.EX_NOT_YET else status
+
+
+def _look(args: argparse.Namespace) -> Seen:
+    try:
+        with ask.reader(args.config) as daemon:
+            info = daemon.request("info", {})
+    except ClientError as error:
+        if isinstance(error.__context__, PermissionError):
+            raise
+        return Seen("the daemon does not answer")
+    if not info["generation"]:
+        return Seen("corosync does not run here")
+    if not info["member"]:
+        return Seen(f"node {info['node']}: {render.word(render.MEMBERSHIP, info['state'])}")
+    quorum = "has a quorum" if info["quorate"] else f"has no quorum: {info['votes']} of {info['expected']} votes"
+    done = info["quorate"] or not args.quorate
+    return Seen(f"node {info['node']} is a member of {info['cluster']}, which {quorum}", 0 if done else None)

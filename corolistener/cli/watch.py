@@ -1,0 +1,84 @@
+"""`--watch`: repeats a listing until Ctrl-C, and prints it whenever it has changed."""
+
+import argparse
+import contextlib
+import io
+import json
+import sys
+import time
+from collections.abc import Callable
+
+from corolistener.errors import CorolistenerError
+
+LISTINGS = frozenset(
+    (
+        "-l",
+        "status",
+        "nodes",
+        "services",
+        "plan",
+        "node list",
+        "vm list",
+        "vm show",
+        "config log",
+        "incident list",
+        "journal list",
+    )
+)
+EVERY_S = 1.0
+CLEAR = "\033[H\033[J"
+
+
+def offer(parser: argparse.ArgumentParser, command: str) -> None:
+    """Add --watch to the parser of `command` if that is a listing, and to those of its actions that are listings."""
+    if command in LISTINGS:
+        parser.add_argument("--watch", action="store_true", help="show it again whenever it changes, until Ctrl-C")
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, below in action.choices.items():
+                offer(below, f"{command} {name}")
+
+
+class _Page(io.StringIO):
+    """Collects one output. It is a terminal if the real output is one, so that colours stay."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._terminal = sys.stdout.isatty()
+
+    def isatty(self) -> bool:
+        return self._terminal
+
+
+def repeat(listing: Callable[[], int], as_json: bool) -> int:
+    """Run `listing` until KeyboardInterrupt. JSON is printed on one line for each change.
+
+    Returns only if the first run fails without an output, with its exit status. Later errors are shown and the listing is
+    tried again, because the daemon may be restarting.
+    """
+    shown = None
+    while True:
+        with contextlib.redirect_stdout(_Page()) as out, contextlib.redirect_stderr(io.StringIO()) as err:
+            try:
+                status = listing()
+            except CorolistenerError as error:
+                if shown is None:
+                    raise
+                status = 1
+                print(f"corolistener: {error}", file=sys.stderr)
+        page = out.getvalue(), err.getvalue()
+        if page != shown:
+            _show(*page, as_json, first=shown is None)
+        if shown is None and status and not page[0]:
+            return status
+        shown = page
+        time.sleep(EVERY_S)
+
+
+def _show(out: str, err: str, as_json: bool, first: bool) -> None:
+    if as_json:
+        out = out and json.dumps(json.loads(out)) + "\n"
+    else:
+        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", flush=True)
+    print(err, end="", file=sys.stderr, flush=True)
+    print(out, end="", flush=True)

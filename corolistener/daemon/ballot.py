@@ -1,0 +1,82 @@
+"""The vote of local programs on a shutdown of this node. Rules: docs/cman.md, "Staged shutdown"."""
+
+import asyncio
+import contextlib
+from typing import NamedTuple
+
+from corolistener.daemon.asked import one_line, shown
+from corolistener.daemon.clock import now
+from corolistener.daemon.sessions import Frame, Request, Session, Sessions
+from corolistener.daemon.vm_frames import yes_in
+from corolistener.errors import RequestRefused
+
+
+class Veto(NamedTuple):
+    """A program that is against the shutdown, or did not answer."""
+
+    name: str
+    pid: int
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.name or 'a program'} (pid {self.pid}): {self.reason}"
+
+
+class Ballot:
+    """Holds one vote at a time, and answers the request `reply-shutdown`."""
+
+    def __init__(self, sessions: Sessions) -> None:
+        self._sessions = sessions
+        self._question: Frame = {}
+        """The event of the open vote; empty if no vote is open."""
+        self._deadline_ms = 0
+        self._awaited: list[Session] = []
+        self._vetoes: list[Veto] = []
+        self._news = asyncio.Event()
+        sessions.register("reply-shutdown", self._reply)
+        sessions.on_subscribe.append(self._subscribed)
+        sessions.on_close.append(self._answered)
+
+    async def hold(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
+        """Ask all voters and return the vetoes. The first veto ends the vote, unless it is `forced`."""
+        self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
+        self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.voters(), []
+        try:
+            self._sessions.publish(self._question)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(timeout_ms / 1000):
+                    while self._awaited and (forced or not self._vetoes):
+                        self._news.clear()
+                        await self._news.wait()
+                return self._vetoes
+            return self._vetoes + [
+                Veto(each.name, each.peer.pid, f"no answer within {timeout_ms} ms") for each in self._awaited
+            ]
+        finally:
+            self._question, self._awaited = {}, []
+
+    def cancel(self, reason: str) -> None:
+        """Announce that the shutdown does not happen. corosync does not do that for its trackers."""
+        self._sessions.publish({"event": "SHUTDOWN_CANCELLED", "reason": reason})
+
+    def _subscribed(self, session: Session) -> None:
+        if self._question and session.voter:
+            self._awaited.append(session)
+            session.push({**self._question, "deadline_ms": max(0, self._deadline_ms - now())})
+
+    def _answered(self, session: Session) -> None:
+        if session in self._awaited:
+            self._awaited.remove(session)
+            self._news.set()
+
+    async def _reply(self, request: Request) -> Frame:
+        session, yes, reason = request.session, yes_in(request.args, "yes"), request.args.get("reason") or "no reason given"
+        if not isinstance(reason, str):
+            raise RequestRefused("bad-request", f"reason: expected text, found {shown(reason)}")
+        if not session.voter:
+            raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
+        counted = session in self._awaited
+        if counted and not yes:
+            self._vetoes.append(Veto(session.name, session.peer.pid, one_line(reason)))
+        self._answered(session)
+        return {"counted": counted}

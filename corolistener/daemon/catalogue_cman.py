@@ -1,0 +1,16 @@
+"""The part of the catalogue of log lines (daemon/catalogue) about the verbs that replace cman_tool."""
+
+from logging import DEBUG
+
+from corolistener.daemon.catalogue_entry import INFO, WARNING, Entry
+
+CMAN: dict[str, Entry] = {
+    "event-published": Entry(DEBUG, "An event was sent to local programs. Only after `corolistener debug daemon debug`."),
+    "node-removed": Entry(INFO, "An operator has ended corosync on another node with `corolistener kill`."),
+    "shutdown-agreed": Entry(INFO, "The vote on the shutdown of this node has passed, or was overruled."),
+    "shutdown-asked": Entry(INFO, "A shutdown of this node was requested, and local programs vote on it."),
+    "shutdown-cancelled": Entry(
+        WARNING, "A shutdown of this node does not happen.", "Stop the program that is named, or `corolistener leave --force`."
+    ),
+    "step": Entry(DEBUG, "One event of the core with its actions. Only after `corolistener debug core debug`."),
+}

@@ -1,0 +1,17 @@
+"""Connects the requests that replace cman_tool (docs/cman.md) to a node."""
+
+from corolistener.daemon.debugging import Debugging
+from corolistener.daemon.operators import Operators
+from corolistener.daemon.roster import RosterRequests
+from corolistener.daemon.sessions import Sessions
+from corolistener.daemon.shutdown import Shutdown
+from corolistener.daemon.votes import VoteRequests
+
+
+def serve(operators: Operators, sessions: Sessions) -> Shutdown:
+    """Register all these requests. The caller runs the tracker of the result, and waits until the result is finished."""
+    node = operators.node
+    shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change))
+    RosterRequests(node, sessions, node.config_file.versions.read, shutdown.begun)
+    Debugging(node, sessions)
+    return shutdown

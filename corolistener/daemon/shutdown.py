@@ -1,0 +1,187 @@
+"""The staged shutdown of this node: the vote of local programs, the farewell in the ring, the end of corosync.
+
+The request `leave` starts it, and so does `corosync-cfgtool -H`. Rules: docs/cman.md and decisions/0041.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Coroutine
+from typing import Any
+
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.events import LeaveAsked
+from corolistener.core.status import roster, vote_plans
+from corolistener.corosync.errors import Busy, CsError
+from corolistener.daemon import tracker
+from corolistener.daemon.ballot import Ballot, Veto
+from corolistener.daemon.node import Node
+from corolistener.daemon.sessions import Frame, Request, Sessions
+from corolistener.daemon.vm_frames import yes_in
+from corolistener.daemon.votes import VoteRequests
+from corolistener.effects import units
+from corolistener.effects.detached import detached
+from corolistener.errors import CorolistenerError, EffectError, RequestRefused
+
+VOTE_SHARE = 0.6
+"""The part of corosync's timeout that voters get at most if corosync asks. The rest is for the farewell."""
+END_S, FLUSH_S = 30.0, 0.1
+"""Seconds that the process waits for corosync after the farewell, and for its last answers to be written."""
+NAMES_MOST = 5
+STAYS = "corosync continues, and this node is a member again when corolistener has restarted"
+
+
+class Shutdown:
+    """Runs one shutdown at a time. `departing`: it has asked the core to leave."""
+
+    def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
+        self._node, self._votes = node, votes
+        self._ballot = Ballot(sessions)
+        self.tracker = tracker.Tracker(self._corosync_asks)
+        self.departing = False
+        self._turn = asyncio.Lock()
+        self._tasks = set[asyncio.Task[object]]()
+        sessions.register("leave", self._leave)
+
+    def begun(self) -> bool:
+        """Return whether a vote is open, or this node is leaving for any reason."""
+        return self._turn.locked() or roster.leaving(self._node.pump.core.state)
+
+    async def finished(self) -> None:
+        """Return when the process may end: the node has left, and corosync has answered if a shutdown was the reason."""
+        await self._node.left.wait()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=END_S)
+            await asyncio.sleep(FLUSH_S)
+
+    def _start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[object]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    # The request `leave`
+
+    async def _leave(self, request: Request) -> Frame:
+        removed, forced = yes_in(request.args, "removed"), yes_in(request.args, "forced")
+        drain, wait = yes_in(request.args, "drain", False), yes_in(request.args, "wait", True)
+        if self.begun():
+            raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
+        if self._node.pump.broken is not None:
+            raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
+        wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
+        if wanted:
+            vote_plans.steps(self._votes.changeable(), wanted)  # refuse before any voter prepares for its end
+        async with self._turn:
+            try:
+                overruled = await self._vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)
+                if wanted:
+                    await self._votes.assign(wanted, request.progress)
+            except (CorolistenerError, asyncio.CancelledError) as error:
+                self._cancel(str(error) or "the request was withdrawn")
+                raise
+        request.progress({"code": "leaving"})
+        self._depart()
+        ending = self._start(self._end_corosync(forced))
+        if wait and (why := await asyncio.shield(ending)):
+            raise RequestRefused("vetoed", str(why))
+        return {"overruled": [veto._asdict() for veto in overruled]}
+
+    async def _end_corosync(self, forced: bool) -> str:
+        """End corosync after the farewell. Returns why it continues, or ''."""
+        if not await self._left():
+            return self._cancel(f"the daemon was restarted: {STAYS}")
+        try:
+            await self.tracker.stop_corosync(forced)
+        except CsError as error:
+            why = "another program that uses corosync does not agree" if isinstance(error, Busy) else error
+            return self._cancel(f"{why}: {STAYS}")
+        await self._stop_units()
+        return ""
+
+    # The request of corosync
+
+    def _corosync_asks(self, forced: bool) -> None:
+        self._start(self._answer_corosync(forced))
+
+    async def _answer_corosync(self, forced: bool) -> None:
+        if not await detached(tracker.vote_is_open):
+            return
+        if forced and await detached(units.stops_corosync):
+            # corosync's unit stops with `corosync-cfgtool -H --force`. If the daemon still runs then, it must stay: it stops
+            # corosync itself while a link is missing, and starts it again later.
+            await self.tracker.reply(True)
+            return
+        if self.begun():
+            await self.tracker.reply(False)
+            return
+        async with self._turn:
+            limit_ms = await detached(tracker.timeout_ms)
+            try:
+                await self._vote(min(self._node.settings.control.shutdown_timeout_ms, int(limit_ms * VOTE_SHARE)), forced)
+            except RequestRefused as refused:
+                self._cancel(str(refused))
+            else:
+                await self._agree(limit_ms)
+                return
+        await self.tracker.reply(False)
+
+    async def _agree(self, limit_ms: int) -> None:
+        """Say farewell, then vote yes."""
+        if not await detached(tracker.vote_is_open):
+            self._cancel("corosync has cancelled the shutdown")
+            return
+        if self._own_veto(drain=False) or self._node.pump.broken is not None:
+            # A farewell is not possible in time. The daemon stays, and suspends its VMs as after a crash of corosync.
+            await self.tracker.reply(True)
+            return
+        self._depart()
+        await self.tracker.reply(await self._left())
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.tracker.gone.wait(), limit_ms / 1000 + 1)
+        if self.tracker.gone.is_set():
+            await self._stop_units()
+        else:
+            self._cancel(f"another program that uses corosync does not agree, or the farewell took too long: {STAYS}")
+
+    # The stages of both
+
+    async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
+        """Return the vetoes that were overruled. Raises RequestRefused `vetoed`."""
+        self._node.log.say("shutdown-asked", forced=forced, removed=removed)
+        vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
+        vetoes += self._own_veto(drain)  # a VM may have arrived during the vote
+        who = "; ".join(map(str, vetoes))
+        if vetoes and not forced:
+            raise RequestRefused("vetoed", f"the shutdown is refused by {who}; --force overrules that")
+        self._node.log.say("shutdown-agreed", overruled=who or "none")
+        return vetoes
+
+    def _own_veto(self, drain: bool) -> list[Veto]:
+        names = roster.vms_in_the_way(self._node.pump.core.state, drain)
+        shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
+        reason = f"managed VMs are here ({shown}), first `corolistener drain {self._node.config.me}`"
+        return [Veto("corolistener", os.getpid(), reason)] if names else []
+
+    def _cancel(self, why: str) -> str:
+        self._node.log.say("shutdown-cancelled", why=why)
+        self._ballot.cancel(why)
+        return why
+
+    def _depart(self) -> None:
+        if not roster.leaving(self._node.pump.core.state):  # after SIGTERM, a second request would not wait for the VMs
+            self.departing = True
+            self._node.take([LeaveAsked()])
+
+    async def _left(self) -> bool:
+        """Wait for the end of this node. False if only the process ends, and the next one takes over."""
+        await self._node.left.wait()
+        return self._node.status().mode == Mode.LEFT.value
+
+    async def _stop_units(self) -> None:
+        """Keep systemd from starting both programs again, as it does after any other end."""
+        try:
+            if "INVOCATION_ID" in os.environ and await detached(units.systemd):
+                await detached(units.stop_soon)
+        except EffectError as error:
+            self._node.log.say("closing", why=error)

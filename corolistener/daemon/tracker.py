@@ -1,0 +1,98 @@
+"""The daemon as one of corosync's shutdown trackers. Every call to corosync runs in a thread, because it may block."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+
+from corolistener.corosync import cfg, cmap
+from corolistener.corosync.errors import CsError, LibraryUnavailable, TryAgain
+from corolistener.effects.detached import detached
+
+AGAIN_S = 0.5
+TIMEOUT_MS = 5000
+"""corosync's default for cfg.shutdown_timeout."""
+
+
+class Tracker:
+    """`asked(forced)` is called when corosync has a request to shut down. `gone` is set while corosync is not reached."""
+
+    def __init__(self, asked: Callable[[bool], None]) -> None:
+        self._asked = asked
+        self._handle: cfg.Cfg | None = None
+        self.gone = asyncio.Event()
+        self.gone.set()
+
+    async def run(self) -> None:
+        """Track corosync, and reconnect after its end. Runs until cancelled."""
+        loop = asyncio.get_running_loop()
+        while True:
+            with contextlib.suppress(CsError):
+                handle = self._handle = await detached(_tracking)
+                self.gone.clear()
+                loop.add_reader(handle.fileno(), self._readable, handle)
+                try:
+                    await self.gone.wait()
+                finally:
+                    loop.remove_reader(handle.fileno())
+                    self._handle = None
+                await detached(handle.close)
+            await asyncio.sleep(AGAIN_S)
+
+    def _readable(self, handle: cfg.Cfg) -> None:
+        try:
+            for request in handle.dispatch():
+                self._asked(request.flags is not cfg.Shutdown.REQUEST)
+        except CsError:
+            self.gone.set()
+
+    async def reply(self, yes: bool) -> None:
+        """Vote. Does nothing if corosync has ended."""
+        if (handle := self._handle) is not None:
+            with contextlib.suppress(CsError):
+                await detached(lambda: handle.reply_to_shutdown(yes))
+
+    async def stop_corosync(self, forced: bool) -> None:
+        """Ask corosync to end. It asks all trackers except this one. Raises CsError: Busy if one of them does not agree."""
+        flags = cfg.Shutdown.REGARDLESS if forced else cfg.Shutdown.REQUEST
+        if self._handle is None:
+            await asyncio.sleep(2 * AGAIN_S)  # corosync may have just started
+        while (handle := self._handle) is not None:
+            try:
+                with contextlib.suppress(LibraryUnavailable):  # corosync may end before it answers
+                    await detached(partial(handle.try_shutdown, flags))
+            except TryAgain:  # the ring is changing
+                await asyncio.sleep(AGAIN_S)
+            else:
+                return
+
+
+def _tracking() -> cfg.Cfg:
+    with contextlib.ExitStack() as stack:
+        handle = stack.enter_context(cfg.Cfg())
+        handle.trackstart()
+        stack.pop_all()
+    return handle
+
+
+def vote_is_open() -> bool:
+    """Return whether corosync is waiting for votes on a shutdown. Blocks.
+
+    corosync does not announce a cancelled vote. But it asks a new tracker at once if a vote is open. That tracker counts as
+    yes when it closes, so it changes no result.
+    """
+    try:
+        with _tracking() as probe:
+            return bool(probe.dispatch())
+    except CsError:
+        return False
+
+
+def timeout_ms() -> int:
+    """Return how long corosync waits for its trackers. Blocks."""
+    try:
+        with cmap.Cmap() as values:
+            value = values.get("cfg.shutdown_timeout")
+    except CsError:
+        return TIMEOUT_MS
+    return value if isinstance(value, int) else TIMEOUT_MS  # corosync ignores a value of another type

@@ -1,0 +1,136 @@
+"""Carries out the requests `expected`, `votes`, `reload` and `kill`. core/status/vote_plans decides what is allowed."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from corolistener.core.model.edits import Change, PushText
+from corolistener.core.status import vote_plans
+from corolistener.core.status.roster import Roster, roster_of
+from corolistener.coroconf.edit import replace_value
+from corolistener.coroconf.rewrite import with_node_edited
+from corolistener.coroconf.tree import parse
+from corolistener.corosync.cfg import MOST_REASON
+from corolistener.corosync.errors import CsError
+from corolistener.daemon import membership
+from corolistener.daemon.asked import shown
+from corolistener.daemon.node import Node
+from corolistener.daemon.sessions import Frame, Request, Sessions
+from corolistener.daemon.vm_frames import node_in, yes_in
+from corolistener.effects.detached import detached
+from corolistener.errors import RequestRefused
+
+WAIT_S, LOOK_S = 25.0, 0.05
+"""Seconds that a request waits for the other nodes, and seconds between two checks."""
+
+Progress = Callable[[Frame], None]
+
+
+class VoteRequests:
+    """`change` changes corosync.conf on all nodes, and raises RequestRefused."""
+
+    def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Frame]]) -> None:
+        self._node, self._change = node, change
+        for verb, answer in {
+            "expected": self._expected,
+            "votes": self._votes,
+            "reload": self._reload,
+            "kill": self._kill,
+        }.items():
+            sessions.register(verb, answer)
+
+    def changeable(self) -> Roster:
+        """Return the roster. Raises RequestRefused if votes must not change now."""
+        roster = roster_of(self._node.pump.core.state)
+        vote_plans.check_changeable(roster)
+        return roster
+
+    async def assign(self, wanted: vote_plans.Votes, progress: Progress) -> Frame:
+        """Give nodes these votes, one transaction for each vote. Returns the last answer. Raises RequestRefused."""
+        answer: Frame = {"version": self.changeable().config.version}
+        for _ in vote_plans.steps(self.changeable(), wanted):
+            roster, text = await self._in_force()
+            for node, votes in vote_plans.steps(roster, wanted)[:1]:  # nodes may have been lost since the first plan
+                progress({"code": "votes", "node": node, "votes": votes})
+                # The text keeps its version, so the master refuses it if another change came first.
+                answer = await self._change(PushText(with_node_edited(text, node, {"quorum_votes": str(votes)})), progress)
+        roster = roster_of(self._node.pump.core.state)
+        return {**answer, "expected": roster.device + sum(roster.votes.values())}
+
+    async def _in_force(self) -> tuple[Roster, bytes]:
+        """Return the roster and corosync.conf when all members have the last change and the whole ledger."""
+        if not await _becomes(lambda: self.changeable().in_step):
+            why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
+            raise RequestRefused("busy", why)
+        roster, file = self.changeable(), self._node.config_file.versions
+        cluster, text = await detached(file.load)
+        if cluster.id != roster.config:
+            raise RequestRefused("refused", f"{file.path} is not the file in force: see `corolistener config diff`")
+        return roster, text
+
+    async def _votes(self, request: Request) -> Frame:
+        node = node_in(request.args, "node", optional=True) or self._node.config.me
+        return await self.assign({node: _votes_in(request.args)}, request.progress)
+
+    async def _expected(self, request: Request) -> Frame:
+        votes = _votes_in(request.args)
+        answer = await self.assign(vote_plans.for_expected(self.changeable(), votes), request.progress)
+        roster, text = await self._in_force()
+        document = parse(text)
+        entry = document.entry("quorum.expected_votes")
+        if entry is not None and entry.value not in ("0", str(votes)):  # it overrides the sum of the nodelist
+            answer |= await self._change(PushText(replace_value(document, entry, str(votes)).to_bytes()), request.progress)
+        elif roster.expected != votes:  # `corosync-quorumtool -e` has raised it
+            await _corosync(partial(membership.set_expected, votes))
+        return answer
+
+    async def _reload(self, request: Request) -> Frame:
+        file = self._node.config_file.versions
+        cluster, text = await detached(file.load)
+        if cluster.id.version <= (version := self._node.status().agreed.version):
+            why = f"{file.path} has config_version {cluster.id.version}, and {version} is in force"
+            raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
+        return await self._change(PushText(text), request.progress)
+
+    async def _kill(self, request: Request) -> Frame:
+        node, reason = node_in(request.args, "node"), _reason_in(request.args)
+        vote_plans.check_kill(roster_of(self._node.pump.core.state), node, yes_in(request.args, "forced", False))
+        ring = self._node.status().ring
+        await _corosync(partial(membership.kill, node, reason))
+        self._node.log.say("node-removed", node=node, why=reason)
+        # The next request must see the new ring, or it would count the votes of this node.
+        timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
+        if not await _becomes(lambda: self._node.status().ring != ring, timeout_s):
+            raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")
+        return {}
+
+
+async def _corosync(call: Callable[[], None]) -> None:
+    try:
+        await detached(call)
+    except CsError as error:
+        raise RequestRefused("no-corosync", f"{error}; see `corolistener nodes`, and try again") from None
+
+
+async def _becomes(condition: Callable[[], bool], timeout_s: float = WAIT_S) -> bool:
+    for _ in range(int(timeout_s / LOOK_S)):
+        if condition():
+            return True
+        await asyncio.sleep(LOOK_S)
+    return False
+
+
+def _votes_in(args: Frame) -> int:
+    votes = args.get("votes")
+    if type(votes) is not int or votes < 0:
+        raise RequestRefused("bad-request", f"votes: expected a whole number from 0, found {shown(votes)}")
+    return votes
+
+
+def _reason_in(args: Frame) -> str:
+    reason = args.get("reason")
+    if reason in (None, ""):
+        return "an operator asked for it"
+    if not isinstance(reason, str) or not reason.isprintable() or len(reason.encode()) > MOST_REASON:
+        raise RequestRefused("bad-request", f"reason: expected one line of at most {MOST_REASON} bytes, found {shown(reason)}")
+    return reason

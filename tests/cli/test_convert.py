@@ -1,0 +1,74 @@
+"""`convert`: what a cluster.conf becomes, and what is named instead. tests/lab/test_votes.py starts nodes with the result."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.daemon import settings
+
+from .conftest import Type
+
+EXAMPLE = Path(__file__).with_name("cluster.conf")
+
+
+def test_nodes_links_totem_and_logging_are_carried_over(typed: Type) -> None:
+    document = parse(typed("convert", str(EXAMPLE), "--only", "corosync").out.encode())
+    facts = read_facts(document)
+    assert (facts.cluster_name, facts.config_version, facts.effective_token_ms, facts.expected_votes) == (
+        "alpha",
+        42,
+        5000,
+        None,
+    )
+    assert [(node.nodeid, node.votes) for node in facts.nodes] == [(1, 1), (2, 2), (3, 1)]
+    assert facts.nodes[1].addresses == ("172.31.223.47", "10.9.0.2")
+    assert [link.get("mcastport") for link in document.sections("totem.interface")] == ["6809", "6810"]
+    assert [each.get("subsys") for each in document.sections("logging.logger_subsys")] == ["CPG"]
+
+
+def test_only_methods_that_switch_a_node_off_with_one_call_become_agents(typed: Type, root: Path) -> None:
+    """Agents are alternatives. With two power supplies, the success of one of them would be a false proof."""
+    (root / "new.toml").write_text(typed("convert", str(EXAMPLE), "--only", "settings").out)
+    found = settings.load(str(root / "new.toml"))
+    assert (found.control.shutdown_timeout_ms, found.fencing.start_grace_s) == (7000, 20)
+    assert [(agent.nodes, agent.then, dict(agent.options)) for agent in found.agents] == [
+        ((1,), "on", {"ipaddr": "pdu-a", "login": "apc", "passwd": 'se"cr\\et', "port": "1"}),
+        ((3,), "off", {"ipaddr": "pdu-b", "port": "3"}),
+    ]
+
+
+def test_everything_that_is_left_out_is_named(typed: Type) -> None:
+    notes = json.loads(typed("convert", str(EXAMPLE), "--json").out)["notes"]
+    assert [note.partition(" is left out")[0] for note in notes if " is left out" in note] == [
+        *("fence method 'human' of node 1", "fence method 'both' of node 2"),
+        *(f"{key} of <cman>" for key in ("expected_votes", "quorum_dev_poll", "debug_mask")),
+        *("rrp_problem_count_timeout of <totem>", "<logger CMAN>", "clean_start of <fence_daemon>"),
+        *("<quorumd>", "<aisexec>", "<rm>"),
+    ]
+    assert "link 1 does not need its multicast group 239.1.1.2: knet sends by unicast" in notes
+    assert "# 172.31.223.47 had no nodeid, and gets 2\n" in typed("convert", str(EXAMPLE)).out
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        ("</cman>", "", "not XML: mismatched tag"),
+        ('"1.0"', '"1.0" encoding="none"', "save the file as UTF-8"),
+        ("clusternodes", "nodes", "not a cluster.conf"),
+        ('nodeid="3"', 'nodeid="1"', "corosync cannot use this"),
+        ('votes="2">', 'votes="two">', "votes: expected a whole number, found 'two'"),
+        ('<altname name="10.9.0.3"/>', "", "the same number of <altname>"),
+        ('name="10.9.0.3"', 'name="10.9.0.3" port="7"', "link 1 needs one port"),
+        ('name="10.9.0.3"', "", "needs a name"),
+        ('<device name="hand"', '<device name="foot"', "has no <fencedevice>"),
+        ('name="alpha"', 'name="a&#10;}"', "cannot write"),
+    ],
+)
+def test_a_file_with_a_mistake_gets_one_line(typed: Type, root: Path, old: str, new: str, said: str) -> None:
+    (root / "cluster.conf").write_text(EXAMPLE.read_text().replace(old, new))
+    got = typed("convert", str(root / "cluster.conf"))
+    assert (got.status, got.out, got.err.count("\n")) == (78, "", 1)
+    assert said in got.err
