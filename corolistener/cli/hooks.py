@@ -1,4 +1,4 @@
-"""Install or check libvirt's hook. It prevents the start of managed VMs on nodes where they are not placed.
+"""List and try the hooks, and install libvirt's, which prevents the start of managed VMs on nodes where they are not placed.
 
 If VMmanager is installed, `install` also puts this program where VMmanager's scripts call it.
 """
@@ -9,13 +9,13 @@ import sys
 from pathlib import Path
 
 import corolistener
-from corolistener.cli import ask
+from corolistener.cli import ask, hook_calls, manager
 from corolistener.cli.verbs import Parser
 from corolistener.daemon.settings import PATH, Settings, shipped_hook
 from corolistener.effects.managed import NAME
 from corolistener.errors import ConfigError, RequestRefused
 
-ACTIONS = ("install", "status")
+ACTIONS = ("list", "run", "install", "status", "node-changed")
 DIRECTORY = "/etc/libvirt/hooks"
 PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"
@@ -27,16 +27,20 @@ MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where coroliste
 def arguments(parser: Parser) -> None:
     """The verbs below `hooks`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
+    hook_calls.arguments(verbs)
     for action, text in (
-        ("install", "put the hook in its place, or the newest version of it"),
+        ("install", "put libvirt's hook in its place, or the newest version of it"),
         ("status", "whether it is there"),
     ):
         verb = verbs.add_parser(action, help=text)
         verb.add_argument("--directory", metavar="DIR", default=DIRECTORY, help=f"libvirt's hooks, instead of {DIRECTORY}")
+    manager.arguments(verbs)
 
 
 def run(args: argparse.Namespace) -> int:
     """Return the exit status; 1 for `status` if `install` would change the hook. Raises ConfigError, RequestRefused."""
+    if "perform" in args:
+        return int(args.perform(args))
     directory, settings = Path(args.directory), ask.load(args.config)
     if args.action == "status":
         wanted, place = filled(settings), directory / PLACE

@@ -365,6 +365,15 @@ OUTPUTS: dict[str, Output] = {
             "journals[].redacted": Key("boolean", "Whether secrets were removed."),
         },
     ),
+    "hooks list": Output(
+        ARRAY,
+        {
+            "name": Key("string", "Name of the hook."),
+            "program": Key("string or null", "Its path. Null if the settings do not use this hook."),
+            "verbs": Key("array of string", "The arguments with which it can be called."),
+            "problem": Key("string", "Why it cannot be run. Else an empty string."),
+        },
+    ),
     "replay": Output(
         LINES,
         {

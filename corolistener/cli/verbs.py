@@ -42,7 +42,7 @@ VERBS = {
     "maintenance": "give a node no VMs (on), or as any other again (off)",
     "plan": "show where the VMs of nodes would go if these were lost: --lose NODE,...",
     "fence": "switch a lost node off, ask its fence agents, or say that it runs nothing",
-    "hooks": "keep libvirt from starting VMs where they are not placed: install, status",
+    "hooks": "the hooks of the manager, its database and libvirt: list, run, install, status",
     "panic": "stop every decision about VMs, in the whole cluster: --reason TEXT",
     "recover": "end a panic",
     "nodes": "list the nodes with their state and the time when they joined",

@@ -109,6 +109,11 @@ CATALOGUE: dict[str, Entry] = {
         "The daemon of a node has gone, and its node is still in the ring.",
         "If it does not come back within seconds: `systemctl status corolistener` on that node.",
     ),
+    "database-discarded": Entry(
+        WARNING,
+        "This node's PostgreSQL server had transactions that the new primary never received. They are lost.",
+        "Nothing under synchronous replication: no client got a confirmation. Else repeat the last changes in the manager.",
+    ),
     "database-does-not-follow": Entry(
         WARNING,
         "The PostgreSQL server of this node is no standby of the master's yet. It is tried again.",
@@ -156,6 +161,7 @@ CATALOGUE: dict[str, Entry] = {
     "held-not-written": Entry(
         WARNING, "What this node may hold cannot be written to the run directory.", "Make room in the run directory."
     ),
+    "hook-ran": Entry(INFO, "A hook has ended with this exit status; a negative number is the signal that ended it."),
     "hook-silent": Entry(
         WARNING,
         "A VM was started and libvirt did not call the hook, which refuses starts by hand.",

@@ -114,7 +114,7 @@ async def _everything(held: Held) -> bool:
 
 
 async def _service(held: Held) -> bool:
-    service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database)
+    service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database, held.facts)
     try:
         outcome = Outcome(Result.TIMED_OUT, "no end in time")
         try:

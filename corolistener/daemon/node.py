@@ -76,12 +76,19 @@ class Node:
         self._links: asyncio.Task[None] | None = None
         self.addresses = Addresses(settings.address, self.observe)
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
-        self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, settings.database.facts())
+        self.service = Service(
+            settings.service,
+            settings.cluster.corosync_conf,
+            settings.paths.run,
+            settings.database.facts(),
+            settings.facts(),
+            log.say,
+        )
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
         self.memory = Memory(settings.paths.state, self._put_aside)
         self.estate = Estate(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
-        self.probes = Probes(self._needs(), self.observe)
+        self.probes = Probes(self._needs(), self.observe, self.service.problems)
         self.claim = Claim(settings.paths.run)
         self.unusable = ""
         """Why the settings file cannot be used, so that the last good settings are in force. Empty if the file is good."""
@@ -148,6 +155,7 @@ class Node:
             hook=settings.service.hook,
             unit=settings.service.unit,
             database=settings.database.facts(),
+            facts=settings.facts(),
             corosync_conf=settings.cluster.corosync_conf,
             orderly_ms=self.config.timing.orderly_ms,
             address=cloud.ip if cloud is not None else "",
@@ -343,7 +351,7 @@ class Node:
     def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
         """Apply new, valid settings and the facts of the corosync.conf that is on the disk now."""
         self.settings = settings
-        self.service.configure(settings.service, settings.database.facts())
+        self.service.configure(settings.service, settings.database.facts(), settings.facts())
         self.probes.needs = self._needs()
         self._claim()
         self.estate.configure(settings, cluster)

@@ -126,6 +126,8 @@ class Vmmgr:
     """[vmmgr]"""
 
     conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/vmmgr.conf"
+    mgrctl: Annotated[str, kinds.PATH] = "/usr/local/mgr5/sbin/mgrctl"
+    ihttpd_conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/ihttpd.conf"
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +259,17 @@ class Settings:
         hooks = (self.service.hook, self.service.moved, self.database.hook if self.database.directory else None)
         return tuple(hook for hook in hooks if hook is not None)
 
+    def facts(self) -> dict[str, str]:
+        """Return what every hook gets from the settings. With `program` and `settings`, a hook can call corolistener."""
+        program = Path(sys.executable).with_name("corolistener")
+        return {
+            "program": str(program) if program.exists() else program.name,
+            "settings": self.path and str(Path(self.path).absolute()),
+            "cloud_ip": self.address.ip if self.address is not None else "",
+            "mgrctl": self.vmmgr.mgrctl,
+            "ihttpd_conf": self.vmmgr.ihttpd_conf,
+        }
+
     def events(self) -> Place | None:
         """Return where the history of events is; None if there is none."""
         local = f"{self.paths.state}/store.db"
@@ -266,8 +279,9 @@ class Settings:
         return Place(url.removeprefix(kinds.SQLITE)) if url.startswith(kinds.SQLITE) else Place(local, url)
 
     def programs(self) -> tuple[str, ...]:
-        """Return the programs that the daemon runs as root: the service's hooks and the fence agents."""
-        return (*self.hooks(), *(agent.program for agent in self.agents))
+        """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
+        mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
+        return (*self.hooks(), *mgrctl, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the shortest lease that is longer than a membership change (docs/safety.md, "The numbers")."""

@@ -35,6 +35,8 @@ class Held:
     device: str = ""
     invocation: str = ""
     database: Mapping[str, str] = field(default_factory=dict)
+    facts: Mapping[str, str] = field(default_factory=dict)
+    """What all hooks get from the settings."""
 
 
 class Claim:

@@ -40,10 +40,10 @@ def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
 
 
 class Probes:
-    """Runs the checks. `observe` is called with each result of `run`."""
+    """Runs the checks. `observe` is called with each result of `run`. `known` returns problems that others found."""
 
-    def __init__(self, needs: Needs, observe: Callable[[Event], None]) -> None:
-        self.needs = needs
+    def __init__(self, needs: Needs, observe: Callable[[Event], None], known: Callable[[], tuple[str, ...]] = tuple) -> None:
+        self.needs, self._known = needs, known
         self._observe = observe
         self._thread = ThreadPoolExecutor(1, "probes")
 
@@ -55,7 +55,7 @@ class Probes:
         """Repeat the check for ever."""
         while True:
             await asyncio.sleep(EVERY_S)
-            self._observe(Probed(await self._look()))
+            self._observe(Probed(await self._look() + self._known()))
 
     def close(self) -> None:
         """Stop the thread without waiting for a check that hangs."""

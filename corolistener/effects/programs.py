@@ -10,7 +10,7 @@ import errno
 import os
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 GRACE_S = 2.0
@@ -36,10 +36,16 @@ class Programs:
     def __len__(self) -> int:
         return len(self._programs)
 
-    async def run(self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> "Program":
+    async def run(
+        self,
+        argv: Sequence[str],
+        environment: Mapping[str, str],
+        stdin: bytes,
+        ended: "Callable[[Program], None]" = lambda program: None,
+    ) -> "Program":
         """Run a program to its end, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
 
-        Returns only after the program has ended, even if cancelled.
+        Returns only after the program has ended, even if cancelled. `ended` is called before that, in both cases.
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
@@ -50,6 +56,9 @@ class Programs:
             given_up.set_result(None)
             await _outlast(conducting)
             raise
+        finally:
+            if conducting.done() and not conducting.cancelled() and conducting.exception() is None:
+                ended(conducting.result())
 
     async def _conduct(
         self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, given_up: "asyncio.Future[None]"
@@ -134,11 +143,14 @@ class Program:
             return False
         return True
 
-    def last_line(self) -> str:
-        """The last line of stderr that is not empty, without control characters."""
+    def lines(self) -> list[str]:
+        """The lines in the last STDERR_BYTES of stderr that are not empty, without control characters."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
-        shown = ("".join(char for char in line if char.isprintable()).strip() for line in reversed(lines))
-        return next(filter(None, shown), "")
+        return list(filter(None, ("".join(char for char in line if char.isprintable()).strip() for line in lines)))
+
+    def last_line(self) -> str:
+        """The last of `lines`, or ''."""
+        return next(reversed(self.lines()), "")
 
     def close(self) -> None:
         """Stop reading. A process that still writes to stderr gets SIGPIPE."""

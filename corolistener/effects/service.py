@@ -7,7 +7,10 @@ status is a failure, and the last line on stderr gives the reason. effects/progr
 
 import asyncio
 import json
-from collections.abc import Mapping
+import os
+import re
+import time
+from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from corolistener.core.protocol.actions import KillService, StartService, StopService, TakeDatabase
@@ -21,9 +24,15 @@ from corolistener.errors import EffectError
 STATUS_S = 10.0
 KILL_S = 2.0
 """Timeout of each part of a kill: the processes with our mark, and the hook's `kill`."""
-RUNNING, NOT_RUNNING, TRY_LATER = 0, 3, 75
+RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
+OUTPUT_MOST = 1000
+"""Characters from the end of a hook's stderr that are logged."""
+DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
+UNFIT_S = 600.0
+"""How long a failed promotion counts against this node. Only the next promotion can show that its cause is gone."""
 
-Fact = str | int | tuple[int, ...] | None
+Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
+"""A list can be long, so it is only on stdin."""
 
 
 class Programs(Protocol):
@@ -41,20 +50,34 @@ class Service:
     """Runs one hook at a time: a stop begins only after a cancelled start has really ended. A kill does not wait.
 
     `mark` is in the environment of hooks and of all processes that they start. `database`: the facts for the hook that controls
-    the service's PostgreSQL server, and its path (`database_hook`). Empty: the service has no such server.
+    the service's PostgreSQL server, and its path (`database_hook`). Empty: the service has no such server. `facts`: what all
+    hooks get from the settings. `say` writes a log entry: its code, and its fields as keywords.
     """
 
     def __init__(
-        self, programs: Programs, corosync_conf: str, mark: str = "", database: Mapping[str, str] | None = None
+        self,
+        programs: Programs,
+        corosync_conf: str,
+        mark: str = "",
+        database: Mapping[str, str] | None = None,
+        facts: Mapping[str, str] | None = None,
+        say: Callable[..., None] = lambda code, **fields: None,
     ) -> None:
+        self._facts, self._say = dict(facts or {}), say
+        self._failed: dict[str, tuple[float, str]] = {}
         self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
         self._mark = {belongings.MARK: mark} if mark else {}
         self._turn = asyncio.Lock()
         self._running = Running()
 
-    def configure(self, programs: Programs, database: Mapping[str, str]) -> None:
-        """Use these programs and this database from the next action on."""
-        self._programs, self._database = programs, dict(database)
+    def configure(self, programs: Programs, database: Mapping[str, str], facts: Mapping[str, str] | None = None) -> None:
+        """Use these programs, this database and these facts from the next action on. Earlier failures count no more."""
+        self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
+        self._failed.clear()
+
+    def problems(self) -> tuple[str, ...]:
+        """Why this node's database should not become the primary: it has failed to follow, or to be promoted."""
+        return tuple(why for at, why in self._failed.values() if time.monotonic() < at + UNFIT_S)
 
     async def open(self) -> None:
         """Do nothing, because hooks need no preparation."""
@@ -89,7 +112,15 @@ class Service:
         """Run the hook that controls the service's PostgreSQL server; done if there is none."""
         if not self._database:
             return Outcome(Result.DONE)
-        return await self._outcome(action, self._database["database_hook"], verb, self._database | facts, {})
+        hook = self._database["database_hook"]
+        outcome = await self._outcome(action, hook, verb, self._database | facts, {})
+        if outcome.result is Result.FAILED and verb != "demote":
+            self._failed[verb] = time.monotonic(), "database" + outcome.why.removeprefix(hook)
+        elif outcome.result is Result.DONE and verb == "promote":
+            self._failed.clear()
+        elif outcome.result is Result.DONE:
+            self._failed.pop(verb, None)
+        return outcome
 
     async def _kill_all(self, reason: str) -> Outcome:
         """Kill the service and its database at the same time, without waiting for other hooks."""
@@ -161,14 +192,31 @@ class Service:
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]
     ) -> tuple[int, str]:
         """Run a hook to its end, even if cancelled. Returns its exit status (negative: signal) and last line of stderr."""
-        facts: dict[str, Fact] = {"action": verb, "corosync_conf": self._corosync_conf, "service_unit": self._programs.unit}
-        facts |= more
-        environment = {f"COROLISTENER_{name.upper()}": _text(fact) for name, fact in facts.items()} | dict(mark)
+        environment, stdin = self.inputs(verb, more)
+        began = time.monotonic()
+
+        def log(status: int, lines: list[str]) -> None:
+            ms, output = round((time.monotonic() - began) * 1000), "\n".join(lines)[-OUTPUT_MOST:]
+            self._say("hook-ran", hook=os.path.basename(program), verb=verb, status=status, ms=ms, output=output)
+            for lost in filter(None, map(DISCARDED.fullmatch, lines)):
+                self._say("database-discarded", transactions=lost[1], bytes=lost[2])
+
         try:
-            hook = await self._running.run((program, verb), environment, json.dumps(facts).encode() + b"\n")
+            hook = await self._running.run(
+                (program, verb), environment | dict(mark), stdin.encode(), lambda ended: log(ended.code, ended.lines())
+            )
         except OSError as error:
-            raise EffectError(action, f"hook {program} {remedy(error, '[service]')}") from error
+            why = f"hook {program} {remedy(error, '[database]' if 'database_hook' in more else '[service]')}"
+            log(CANNOT_RUN, [why])
+            raise EffectError(action, why) from error
         return hook.code, hook.last_line()
+
+    def inputs(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
+        """Return the variables and the standard input of a hook. `more`: the facts of this call."""
+        facts: dict[str, Fact] = {"action": verb, "corosync_conf": self._corosync_conf, "service_unit": self._programs.unit}
+        facts |= {**self._facts, **more}
+        variables = {f"COROLISTENER_{name.upper()}": _text(fact) for name, fact in facts.items() if not isinstance(fact, list)}
+        return variables, json.dumps(facts) + "\n"
 
 
 def _ended(program: str, verb: str, code: int, last: str) -> str:

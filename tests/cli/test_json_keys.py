@@ -102,7 +102,7 @@ def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, ro
     (root / "corosync.conf").write_text(CONF % (3, 99))
     (root / "story").write_text(STORY)
     (root / "corosync.conf.2").write_text(CONF % (2, 99))
-    found = asked(typed, ("check",))
+    found = asked(typed, ("check", "hooks list"))
     for name, file in (("replay", journal), ("simulate", root / "story")):
         found |= seen(name, [json.loads(line) for line in typed(name, str(file), "--json").out.splitlines()])
     found |= seen("events", [json.loads(line) for line in typed("events", "--json").out.splitlines()])

@@ -340,3 +340,33 @@ def test_figures(hook, capsys):
     values = asyncio.run(story())
     with capsys.disabled():
         print(f"\n  service: empty hook median {values[10] * 1e3:.1f} ms, most {values[-1] * 1e3:.1f} ms", end="")
+
+
+def test_every_run_is_logged_with_the_end_of_its_output(hook, tmp_path):
+    entries = []
+    hook("[ $1 = stop ] || { seq 5000 >&2; exit 75; }; echo hangs >&2; touch $HERE/hangs; exec sleep 1000")
+    effect = Service(Programs(str(tmp_path / "hook"), moved="/nowhere"), "", say=lambda code, **fields: entries.append(fields))
+
+    async def story():
+        await effect.perform(START)
+        stopping = asyncio.create_task(effect.perform(STOP))
+        await eventually((tmp_path / "hangs").exists)
+        stopping.cancel()  # as the lane does at its deadline
+        await asyncio.wait([stopping])
+        with pytest.raises(EffectError):
+            await effect.perform(MOVE)
+
+    asyncio.run(story())
+    runs = [(each["hook"], each["verb"], each["status"]) for each in entries]
+    assert runs == [("hook", "start", 75), ("hook", "stop", -signal.SIGTERM), ("nowhere", "moved", 127)]
+    assert (len(entries[0]["output"]), entries[0]["output"][-9:]) == (service.OUTPUT_MOST, "4999\n5000")
+    assert entries[1]["output"] == "hangs"
+
+
+def test_a_failed_promotion_is_a_problem_of_this_node_until_one_succeeds(tmp_path):
+    effect = with_database(tmp_path, f"echo no >&2; exit $(cat {tmp_path}/status)")
+    failed = ("database promote: exit 1: no",)
+    for action, status, problems in ((MOVE, 75, ()), (MOVE, 1, failed), (STOP, 0, failed), (MOVE, 0, ())):
+        (tmp_path / "status").write_text(str(status))
+        perform(effect, action)
+        assert effect.problems() == problems

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import StartService, StopService, Until
+from corolistener.core.protocol.actions import StartService, StopService, TakeDatabase, Until
 from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.service import Service
@@ -184,3 +184,38 @@ def test_wrong_words_and_help():
     assert done.stdout.startswith("service start|stop|kill|status: the manager on this node")
     assert "COROLISTENER_SERVICE_UNIT" in done.stdout
     assert "mgrctl=" not in done.stdout
+
+
+def test_the_ports_are_open_on_the_cloud_ip_while_the_manager_runs(on_a_machine):
+    own = "listen {\n  ip 192.0.2.1\n  cert /etc/a b.crt\n  redirect }\n# listen { ip * }\nlisten {\n ip *\n port 443\n}\n"
+    facts = {"ihttpd_conf": "/run/ihttpd.conf", "cloud_ip": "192.0.2.9", "mgrctl": "/usr/local/elsewhere"}
+
+    async def story():
+        effect, conf = Service(Programs(), "", facts=facts), Path(facts["ihttpd_conf"]).read_text
+        for reason, restarts in ((Reason.ELECTED, True), (Reason.ADOPTED, False)):
+            assert (await effect.perform(StartService(Ticket(1), UNTIL, (1500, 443), reason))).result is Result.DONE
+            added = conf().removeprefix(own).splitlines()[1:-1]
+            assert added == ["listen {", "\tip 192.0.2.9", "\tport 1500", "\tcert /etc/a b.crt", "\tredirect", "}"]
+            assert ("restart ihttpd.service" in calls()) is restarts
+        assert (await effect.perform(STOP)).result is Result.DONE
+        assert conf() == own
+
+    files = {facts["mgrctl"]: MGRCTL, "/usr/local/mgr5/bin/core": CORE, "/usr/local/bin/systemctl": SYSTEMCTL}
+    on_a_machine(story, *files.items(), (facts["ihttpd_conf"], own))
+
+
+def test_the_steps_after_a_move(tmp_path):
+    def moved():
+        effect = Service(Programs(moved=str(HOOK.with_name("moved"))), "", facts={"settings": f"{tmp_path}/a.toml"})
+        return asyncio.run(effect.perform(TakeDatabase(Ticket(1), UNTIL, NodeId(4))))
+
+    assert moved().result is Result.DONE
+    for name in ("1", "1.dpkg-old", "3"):
+        install(tmp_path / "moved.d" / name, f"#!/bin/sh\ngrep -q former && echo {name}:$COROLISTENER_FORMER >>{tmp_path}/ran")
+    install(tmp_path / "moved.d/2", "#!/bin/sh\nexit 75")
+    assert moved().result is Result.LATER
+    (tmp_path / "moved.d/2").chmod(0o777)
+    assert "moved.d/2 can be changed by other users" in moved().why
+    (tmp_path / "moved.d/2").unlink()
+    assert moved().result is Result.DONE
+    assert (tmp_path / "ran").read_text().split() == ["1:4", "1:4", "3:4"]

@@ -1,96 +1,151 @@
 """The manager's database moves with the master: real PostgreSQL servers, corosync and daemons, and a client that writes all the
-time through the cloud IP. Every row that a primary has confirmed must be there after each move."""
+time through the cloud IP. The daemons keep their events in the same database.
 
-import threading
+The stories share one cluster. Each begins and ends with three healthy nodes, whichever of them is master."""
+
+import json
+import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+
+import pytest
 
 from lab import postgres
-from lab.agents import PASSWORD, Power, agent
+from lab.agents import Power
 from lab.cluster import SEED, Cluster, Node, wait_for
-from lab.conftest import MakeCluster
-from lab.machine import Machine
-from lab.stories import FENCING, QUICK, noted, settled
+from lab.conftest import raise_cluster
+from lab.postgres import Writer, configure, follow, primaries, sql
+from lab.stories import QUICK, noted, refused, settled, status
 from lab.texts import CLOUD_IP
 
-DATABASE = {"directory": postgres.DIRECTORY, "user": "postgres"}
+LIMIT_S = 180
+SYNCHRONOUS = "any 1 (*)"
 
 
-class Writer:
-    """Writes the numbers 1, 2, 3 ... into the table `rows` at the cloud IP. `confirmed`: those that a server has committed."""
-
-    def __init__(self, station: Machine) -> None:
-        self.station, self.confirmed, self._over = station, [0], threading.Event()
-
-    def _write(self) -> None:
-        number = 0
-        while not self._over.is_set():
-            number += 1
-            done = postgres.sql(self.station, f"insert into rows values ({number}) returning n", host=CLOUD_IP, check=False)
-            if done == str(number):
-                self.confirmed.append(number)
-
-    @contextmanager
-    def writing(self) -> Iterator[None]:
-        thread = threading.Thread(target=self._write)
-        thread.start()
-        try:
-            yield
-        finally:
-            self._over.set()
-            thread.join()
-
-    def goes_on(self) -> None:
-        """Wait until rows are confirmed again."""
-        last = self.confirmed[-1]
-        wait_for(lambda: self.confirmed[-1] > last + 2, "the client can write", 120)
+@pytest.fixture(scope="module")
+def cluster(machine_can: None) -> Iterator[Cluster]:
+    store = {"url": f"postgresql+psycopg2://postgres@{CLOUD_IP}/postgres"}
+    made = raise_cluster(True, False, settings=postgres.settings(2, 4, 8) | {"store": store}, **QUICK, **SEED)
+    try:
+        postgres.replicated(made, made.node(4))
+        sql(made.node(4), "create table rows (n int primary key)")
+        replicate(made, SYNCHRONOUS)
+        with Power(made):
+            made.start_daemons()
+            yield made
+    finally:
+        made.down()
 
 
-def primaries(cluster: Cluster) -> list[int]:
-    """Return the nodes whose server accepts writes."""
-    on = [node for node in cluster.nodes if node.on]
-    return [node.nodeid for node in on if postgres.sql(node, "show in_hot_standby", check=False) == "off"]
-
-
-def follow(cluster: Cluster, master: Node) -> None:
-    """Wait until the master's server is the primary, and all others are its standbys."""
-
-    def so() -> bool:
-        streams = postgres.sql(master, "select count(*) from pg_stat_replication where state = 'streaming'", check=False)
-        return primaries(cluster) == [master.nodeid] and streams == str(len(cluster.nodes) - 1)
-
-    wait_for(so, f"all servers follow that of {master.name}", 120)
-
-
-def test_no_confirmed_row_is_lost_when_the_master_dies_is_cut_or_leaves(make_cluster: MakeCluster) -> None:
-    fencing = FENCING["fencing"] | {"agent": [agent(2, 4, 8, options={"plug": "{node}", "passwd": PASSWORD})]}
-    settings = {"fencing": fencing, "database": DATABASE}
-    cluster = make_cluster(settings=settings, **QUICK, **SEED)
-    n2, n4, n8 = cluster.nodes
-    postgres.replicated(cluster, n4)
+def replicate(cluster: Cluster, standbys: str) -> None:
     for node in cluster.nodes:
-        postgres.sql(node, "alter system set synchronous_standby_names = 'any 1 (*)'")
-        postgres.sql(node, "select pg_reload_conf()")
-    postgres.sql(n4, "create table rows (n int primary key)")
+        configure(node, "synchronous_standby_names", standbys)
+
+
+def healthy(cluster: Cluster, former: Node | None = None) -> list[Node]:
+    """Wait until another node than `former` serves, and all follow it. Return the nodes by priority, the master first."""
+    wait_for(lambda: any(node.service_running() for node in cluster.nodes if node is not former), "a node serves", LIMIT_S)
+    [master] = [node for node in cluster.nodes if node is not former and node.service_running()]
+    follow(cluster, master)
+    settled(cluster, master, cluster.nodes, LIMIT_S)
+    return [cluster.node(each["id"]) for each in sorted(status(master)["nodes"], key=lambda each: -each["priority"])]
+
+
+def stop_sending(primary: Node, *standbys: Node) -> None:
+    """Let the primary's senders to these standbys stand still, as on a congested link."""
+    for standby in standbys:
+        pids = sql(primary, f"select pid from pg_stat_replication where client_addr = '{standby.address}'")
+        primary.run(["kill", "-STOP", *pids.split()])
+
+
+def stored(cluster: Cluster, master: Node) -> None:
+    """Wait until the primary has the nodes' events about all moves. Each daemon numbers its events: check order and gaps."""
+
+    def arrived(node: Node) -> bool:
+        found = sql(master, f"select count(*) from event where code = 'service-started' and node = {node.nodeid}")
+        return int(found) == len(noted(node, "service-started"))
+
+    wait_for(lambda: all(map(arrived, cluster.nodes)), "all events have arrived", LIMIT_S, every=0.5)
+    for line in sql(master, "select string_agg(number::text, ' ' order by id) from event group by process").splitlines():
+        numbers = list(map(int, line.split()))
+        assert numbers[0] <= 1
+        assert numbers == list(range(numbers[0], numbers[-1] + 1))
+
+
+def test_no_confirmed_row_and_no_event_is_lost_in_five_moves(cluster: Cluster) -> None:
     writer = Writer(cluster.add_station())
-    with Power(cluster), writer.writing():
-        cluster.start_daemons()
-        settled(cluster, n4)
-        writer.goes_on()
+    with writer.writing():
+        for fault in ("killed", "cut", "drained", "killed while the next master lags", "drained"):
+            master, second, _ = healthy(cluster)
+            if "lags" in fault:
+                stop_sending(master, second)
+            writer.goes_on()
+            proofs = len(noted(second, "proven", node=master.nodeid))
+            {"killed": master.power_off, "cut": master.cut, "drained": master.stop_daemon}[fault.split()[0]]()
+            wait_for(second.service_running, f"{second.name} serves after {master.name} was {fault}", LIMIT_S)
+            writer.goes_on()
+            if fault == "drained":
+                settled(cluster, second, cluster.others(master), LIMIT_S)
+                master.start_daemon()
+            else:
+                assert len(noted(second, "proven", node=master.nodeid)) > proofs
+            if fault == "cut":
+                wait_for(lambda master=master: status(master), "its agent has switched the node on again", LIMIT_S)
+                master.heal()
+            if "lags" in fault:
+                assert "has received more" in "".join(noted(second, "hook-ran", verb="promote"))
+    master, *_ = healthy(cluster)
+    assert set(writer.confirmed[1:]) <= set(map(int, sql(master, "select n from rows").split()))
+    stored(cluster, master)
 
-        n4.power_off()
-        writer.goes_on()
-        [master] = [node for node in (n2, n8) if node.nodeid in primaries(cluster)]
-        follow(cluster, master)
-        assert noted(master, "proven", node=4)
 
-        master.cut()
-        writer.goes_on()
-        master.heal()
-        [third] = [node for node in cluster.nodes if node.nodeid in primaries(cluster) and node is not master]
-        follow(cluster, third)
+def test_under_asynchronous_replication_the_loss_is_counted_and_shown(cluster: Cluster) -> None:
+    master, *others = healthy(cluster)
+    replicate(cluster, "")
+    stop_sending(master, *others)
+    for number in range(1, 8):
+        sql(master, f"insert into rows values (-{number})")
+    before = len(noted(master, "database-discarded"))
+    master.power_off()
+    new, *_ = healthy(cluster, master)
+    assert sql(new, "select count(*) from rows where n < 0") == "0"
+    wait_for(lambda: noted(master, "database-discarded")[before:], "the former master reports its loss", LIMIT_S)
+    [count] = re.findall(r"transactions=(\d+)", noted(master, "database-discarded")[-1])
+    assert int(count) >= 7, "the daemons' events are transactions too"
+    wait_for(lambda: f"transactions={count}" in master.cli("events", "--code", "database-discarded").stdout, "it is shown")
+    replicate(cluster, SYNCHRONOUS)
 
-        third.stop_daemon()
-        writer.goes_on()
-    kept = postgres.sql(writer.station, "select n from rows", host=CLOUD_IP)
-    assert set(writer.confirmed[1:]) <= set(map(int, kept.split()))
+
+def test_the_operator_calls_the_hooks_and_no_password_is_visible(cluster: Cluster) -> None:
+    master, second, third = healthy(cluster)
+    assert json.loads(master.cli("hooks", "run", "database").stdout)["role"] == "primary"
+    assert "only for a slave" in refused(master, "hooks", "run", "database", "rejoin")
+    assert "only the daemon" in refused(second, "hooks", "run", "database", "promote")
+    shown = second.cli("hooks", "run", "database", "promote", "--dry-run").stdout
+    assert set(json.loads(shown.partition("input: ")[2])["replicas"].split()) == {master.address, third.address}
+    wait_for(lambda: second.cli("hooks", "run", "database", "follow", check=False).returncode == 0, "the call works")
+    for node in cluster.nodes:
+        places = f"/proc/[0-9]*/cmdline /proc/[0-9]*/environ {postgres.DIRECTORY}/*.conf {postgres.DIRECTORY}.log"
+        seen = node.run(["sh", "-c", f"cat {places} | tr -cd '[:print:]'"]).stdout
+        assert "passfile" in seen or node is master
+        assert postgres.SECRET not in seen + shown + node.log_text()
+
+
+def test_a_failed_promotion_is_told_and_retried_and_the_next_node_takes_over(cluster: Cluster) -> None:
+    master, second, third = healthy(cluster)
+    signal_file = second.path(f"{postgres.DIRECTORY}/promote")
+    signal_file.symlink_to("/nowhere/promote")  # PostgreSQL must create this file, and cannot, as on a full disk
+    starts = second.service_log()
+    master.stop_daemon()
+    wait_for(third.service_running, "the third node serves", LIMIT_S)
+    failures = [line for line in noted(second, "effect-failed", action="take-database") if "could not create file" in line]
+    assert len(failures) > 1
+    assert second.service_log() == starts, "no service on a read-only database"
+    assert primaries(cluster) == [third.nodeid]
+    assert "database promote" in third.cli("why", "master").stdout
+    signal_file.unlink(missing_ok=True)
+    settled(cluster, third, [third], LIMIT_S)
+    master.start_daemon()
+    wait_for(lambda: status(master).get("master") == third.nodeid, "the first master is back", LIMIT_S)
+    second.stop_daemon()  # a new process does not know of the failure
+    second.start_daemon()
+    healthy(cluster)

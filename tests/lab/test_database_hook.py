@@ -65,13 +65,16 @@ def test_the_standby_that_received_less_gets_the_rest_before_it_is_promoted(clus
 
 def test_a_returned_primary_with_changes_of_its_own_is_rewound(cluster: Cluster) -> None:
     n1, n2, n3 = cluster.nodes
+    wait_for(lambda: count(n2) == "0", "n2 has the table")
     n1.cut()
     hook(n2, "promote", replicas=n3.address)
     sql(n1, "insert into rows values (-1)")
     sql(n2, "insert into rows values (1), (2)")
     n1.heal()
     system = state(n1)["system"]
-    assert "pg_rewind" in hook(n1, "follow", primary=n2.address)[1]
+    _, said = hook(n1, "follow", primary=n2.address)
+    assert "pg_rewind has removed" in said
+    assert "discarded transactions=1 bytes=" in said
     wait_for(lambda: sql(n1, "select sum(n) from rows", check=False) == "3", "n1 has the rows of n2, and not its own")
     assert state(n1) | {"wal": 0} == {"role": "standby", "system": system, "timeline": 3, "wal": 0, "streams": True}
 
@@ -88,16 +91,22 @@ def test_a_returned_primary_whose_wal_is_gone_gets_a_new_copy(cluster: Cluster) 
         sql(n2, "checkpoint")
     n1.power_on()
     n1.run(["sh", "-c", f"rm {postgres.DIRECTORY}/pg_wal/0*"])  # without its own WAL, pg_rewind is impossible
-    assert "a new copy is made" in hook(n1, "follow", primary=n2.address)[1]
+    n1.run(["mkdir", "-p", f"{postgres.DIRECTORY}.old/base"])  # left by an earlier copy that did not work
+    assert "a new copy is made" in hook(n1, "rejoin", primary=n2.address)[1]
     wait_for(lambda: count(n1) == "4000", "n1 has all rows")
     assert not n1.path(f"{postgres.DIRECTORY}.old").exists()
 
 
-def test_another_database_is_never_overwritten(cluster: Cluster) -> None:
-    n1, n2, _ = cluster.nodes
+def test_another_database_is_never_overwritten_and_never_promoted(cluster: Cluster) -> None:
+    n1, n2, n3 = cluster.nodes
     hook(n2, "kill")
     n2.run(["mv", postgres.DIRECTORY, "/var/lib/postgresql/x"])
     postgres.found(n2)
+    code, said = hook(n2, "promote", check=False)
+    assert (code, "not the cluster's" in said) == (1, True), "the node remembers the cluster's database"
+    n2.run(["rm", f"{postgres.DIRECTORY}.system"])
+    code, said = hook(n2, "promote", check=False, replicas=n3.address)
+    assert (code, "not the cluster's" in said) == (1, True), "another member has the cluster's database"
     hook(n2, "promote")
     sql(n2, "create table precious (n int)")
     code, said = hook(n2, "follow", check=False, primary=n1.address)
@@ -140,3 +149,42 @@ def test_after_a_loss_of_power_another_process_with_the_servers_pid_is_left_alon
     hook(n1, "demote")
     assert state(n1)["role"] == "standby"
     assert other.poll() is None
+
+
+def test_two_timelines_with_one_number_are_told_apart(cluster: Cluster) -> None:
+    """n3 was promoted, and lost before any other server heard of it. So n2 gives its own timeline the same number."""
+    n1, n2, n3 = cluster.nodes
+    wait_for(lambda: count(n3) == "0", "n3 has the table")
+    hook(n1, "demote")
+    hook(n3, "promote")
+    sql(n3, "insert into rows values (-1)")
+    hook(n3, "kill")
+    hook(n2, "promote")
+    sql(n2, "insert into rows select generate_series(1, 1000)")
+    hook(n3, "follow", primary=n2.address)
+    wait_for(lambda: sql(n3, "select min(n), count(*) from rows", check=False) == "1|1000", "n3 has only the rows of n2")
+
+
+def test_a_promotion_waits_for_a_restarting_server_that_may_have_confirmed_rows(cluster: Cluster) -> None:
+    n1, n2, n3 = cluster.nodes
+    for node in cluster.nodes:
+        postgres.configure(node, "synchronous_standby_names", "any 1 (*)")
+    hook(n3, "kill")
+    sql(n1, "insert into rows values (1)")
+    hook(n1, "kill")
+    hook(n2, "kill")
+    promotion = n3.popen([postgres.HOOK, "promote"], env=postgres.environment(n3, replicas=n2.address), stderr=subprocess.PIPE)
+    assert n2.address in str(promotion.stderr.readline())
+    hook(n2, "demote")
+    promotion.communicate(timeout=120)
+    assert (promotion.returncode, count(n3)) == (0, "1")
+
+
+def test_a_healthy_standby_of_a_busy_primary_is_left_alone(cluster: Cluster) -> None:
+    n1, n2, _ = cluster.nodes
+    loop = "do $$ begin for i in 1..100000 loop insert into rows values (i); commit; perform pg_sleep(0.002); end loop; end $$"
+    n1.popen(["psql", "-h", "/tmp", "-U", "postgres", "-c", loop], stderr=subprocess.DEVNULL)
+    wait_for(lambda: int(count(n2) or 0) > 0, "rows arrive")
+    started = sql(n2, "select pg_postmaster_start_time()")
+    assert hook(n2, "follow", primary=n1.address) == (0, "")
+    assert sql(n2, "select pg_postmaster_start_time()") == started

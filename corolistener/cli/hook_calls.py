@@ -1,0 +1,160 @@
+"""`hooks list` and `hooks run`: the hooks of the manager as the settings name them, and a call like the daemon's."""
+
+import argparse
+import json
+import os
+import shlex
+import subprocess
+from typing import Any, NamedTuple
+
+from corolistener.cli import ask, render
+from corolistener.cli.verbs import EX_USAGE, complain, nearest
+from corolistener.client import ClientError
+from corolistener.daemon.settings import Settings, shipped_hook
+from corolistener.effects import trust
+from corolistener.errors import ConfigError, RequestRefused
+
+COPYING = ("follow", "rejoin")
+
+
+class Hook(NamedTuple):
+    """`program`: None if the hook is not used; `setting` switches it on. The first of `verbs` is the default of `hooks run`."""
+
+    program: str | None
+    setting: str
+    verbs: tuple[str, ...]
+
+
+def called(settings: Settings) -> dict[str, Hook]:
+    """Return the hooks that the daemon calls, by name."""
+    database = settings.database.hook if settings.database.directory else None
+    return {
+        "service": Hook(settings.service.hook, "[service] hook", ("status", "start", "stop", "kill")),
+        "database": Hook(database, "[database] directory", ("status", "promote", "demote", "kill", *COPYING)),
+        "moved": Hook(settings.service.moved, "[service] moved", ("moved",)),
+    }
+
+
+def arguments(verbs: Any) -> None:
+    """Add the verbs to those below `hooks`."""
+    listed = verbs.add_parser("list", help="the hooks of the manager, and whether they can be run")
+    listed.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    listed.set_defaults(perform=_list)
+    run = verbs.add_parser("run", help="call a hook as the daemon would")
+    names = list(called(Settings()))
+    run.add_argument("name", metavar="NAME", choices=names, help=", ".join(names))
+    run.add_argument("call", metavar="VERB", nargs="?", help="see `hooks list`; the first one there if left out")
+    run.add_argument("--dry-run", action="store_true", help="only print the command, its variables and its input")
+    run.set_defaults(perform=_run)
+
+
+def _problem(program: str | None) -> str:
+    if program is None:
+        return ""
+    if not os.path.isfile(program):
+        return "does not exist"
+    if not os.access(program, os.X_OK):
+        return "may not be executed: chmod +x it"
+    return next((str(each) for each in trust.objections([program])), "")
+
+
+def _list(args: argparse.Namespace) -> int:
+    hooks = called(ask.load(args.config)) | {"node-changed": Hook(shipped_hook("node-changed"), "", ("add", "edit", "remove"))}
+    problems = {name: _problem(hook.program) for name, hook in hooks.items()}
+    if args.json:
+        found = [
+            {"name": name, "program": it.program, "verbs": it.verbs, "problem": problems[name]} for name, it in hooks.items()
+        ]
+        print(json.dumps(found, indent=2))
+    else:
+        rows: list[tuple[str, ...]] = [("hook", "state", "verbs", "program")]
+        for name, hook in hooks.items():
+            state = problems[name] or ("ready" if hook.program else "not used")
+            rows.append((name, state, " ".join(hook.verbs), hook.program or f"see {hook.setting}"))
+        print("\n".join(render.table(rows)))
+    return int(any(problems.values()))
+
+
+def _run(args: argparse.Namespace) -> int:
+    from corolistener.effects import programs, service
+
+    settings = ask.load(args.config)
+    hook = called(settings)[args.name]
+    verb = args.call or hook.verbs[0]
+    if verb not in hook.verbs:
+        complain(f"{args.name} has no verb {verb!r}" + (nearest(verb, hook.verbs) or f"; one of {', '.join(hook.verbs)}"))
+        return EX_USAGE
+    if hook.program is None:
+        raise RequestRefused("not-used", f"the hook {args.name} is not used: {hook.setting} is not set")
+    if problem := _problem(hook.program):
+        raise ConfigError(hook.program, 0, problem)
+    if not args.dry_run and verb not in ("status", *COPYING):
+        why = f"only the daemon may call `{args.name} {verb}`, because it knows when that is safe; --dry-run shows the call"
+        raise RequestRefused("unsafe", why)
+    facts = (settings.database.facts() if args.name == "database" else {}) | _facts(args, settings, verb)
+    effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.facts())
+    variables, stdin = effect.inputs(verb, facts)
+    limit_s = _limit_s(settings, verb)
+    if args.dry_run:
+        print(f"would run, for at most {limit_s:g} s: {shlex.join((hook.program, verb))}")
+        print(*(f"  {name}={shlex.quote(value)}" for name, value in variables.items()), sep="\n")
+        print(f"standard input: {stdin}", end="")
+        return 0
+    # Not by the effect: the operator wants to see the output while the hook runs, and to end it with Ctrl-C.
+    words, environment = (hook.program, verb), programs.ENVIRONMENT | variables
+    try:
+        code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode
+    except OSError as error:
+        raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
+    except subprocess.TimeoutExpired:
+        raise RequestRefused("timed-out", f"{args.name} {verb}: no end within {limit_s:g} s") from None
+    what = "the primary" if args.name == "database" else "the service"
+    meanings = (
+        {0: f"{what} runs here", 3: f"{what} does not run here"} if verb == "status" else {0: "done", 75: "try again later"}
+    )
+    complain(f"{args.name} {verb}: {programs.how(code)}: {meanings.get(code, 'failed')}")
+    return code if code >= 0 else 1
+
+
+def _limit_s(settings: Settings, verb: str) -> float:
+    from corolistener.effects.service import KILL_S, STATUS_S
+    from corolistener.engine.lanes import COPY_MS
+
+    limits = {"status": STATUS_S, "kill": KILL_S} | dict.fromkeys(COPYING, COPY_MS / 1000)
+    return limits.get(verb, settings.service.timeout_s)
+
+
+def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
+    """Return the facts of this verb, as far as they are known now. Raises RequestRefused if the call would do harm."""
+    from corolistener.effects.confstore import Versions
+
+    if verb in ("status", "demote", "stop", "kill"):
+        return {"reason": "leaving"} if args.name == "service" and verb != "status" else {}
+    status = _status(args)
+    cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    nodes = {int(each.id): each for each in cluster.nodes}
+    me, master, ring = nodes.get(status.get("node", {}).get("id")), nodes.get(status.get("master", 0)), status.get("ring")
+    if verb in COPYING:
+        if not args.dry_run and (master in (None, me) or not status["quorate"]):
+            raise RequestRefused("unsafe", f"`database {verb}` would stop a primary: it is only for a slave with quorum")
+        primary = settings.facts()["cloud_ip"] or (master and master.address)
+        return {"primary": primary, "node": me and (me.name or str(me.id))}
+    if verb == "promote":
+        members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
+        replicas = [each for each in cluster.nodes if each.id in members and each != me and each.replication is not False]
+        return {"replicas": " ".join(each.address for each in replicas)}
+    if verb == "moved":
+        return {"former": master.id if master and master != me else None, "ring": ring}
+    return {"reason": "elected", "ring": ring, "ports": cluster.ports}
+
+
+def _status(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the daemon's status. A dry run also works without a daemon, and gets {}."""
+    try:
+        with ask.reader(args.config) as daemon:
+            return daemon.status()
+    except ClientError as error:
+        if not args.dry_run:
+            raise
+        complain(f"{error}; facts that only the daemon knows are empty")
+        return {}

@@ -1,0 +1,116 @@
+"""The work of the hooks that talk to both the manager and the daemon. Their files in vmmgr_hooks/ only call this module."""
+
+import argparse
+import os
+import re
+import subprocess
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from corolistener.cli import ask
+from corolistener.cli.verbs import complain
+from corolistener.client import ClientError
+from corolistener.errors import ConfigError, RequestRefused
+
+MGRCTL_S = 30
+TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
+"""Refusals after which the same call may work."""
+VALUES = {
+    "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
+    "name": (r"\S+", "a name without blanks"),
+    "priority": (r"[0-9]{1,10}", "a whole number"),
+    "replication": (r"on|off", "on or off"),
+}
+"""What the manager may change of a node: the form of each value, as a pattern and in words."""
+
+
+def arguments(verbs: Any) -> None:
+    """Add the verbs to those below `hooks`."""
+    text = "for the manager: apply a change of one of its nodes to the nodelist"
+    changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
+    changed.add_argument("change", choices=("add", "edit", "remove"))
+    changed.add_argument("id", metavar="ID", type=int, help="the node's id, in the manager and in corosync.conf")
+    text = f"{', '.join(VALUES)}; without any, mgrctl is asked"
+    changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
+    changed.set_defaults(perform=partial(_as_hook, _node_changed))
+
+
+def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
+    """Return the exit status of `work`, or 75 if the daemon or the manager cannot do their part now."""
+    try:
+        return work(args)
+    except (ClientError, RequestRefused) as error:
+        if isinstance(error, RequestRefused) and error.code not in TEMPORARY:
+            raise
+        complain(error.why)
+        return os.EX_TEMPFAIL
+
+
+def nodes(mgrctl: str) -> list[dict[str, str]]:
+    """Return the manager's nodes. mgrctl prints a line `key=value key=value ...` for each; values may contain blanks.
+
+    Raises ConfigError if mgrctl cannot be run, RequestRefused if the manager does not answer.
+    """
+    words = [mgrctl, "-m", "vmmgr", "vmhostnode"]
+    try:
+        done = subprocess.run(
+            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=MGRCTL_S, check=False
+        )
+    except OSError as error:
+        raise ConfigError(mgrctl, 0, f"{error.strerror}: install VMmanager, or correct [vmmgr] mgrctl") from None
+    except subprocess.TimeoutExpired:
+        raise RequestRefused("no-manager", f"{' '.join(words)}: no answer for {MGRCTL_S} s") from None
+    if done.returncode or done.stdout.startswith("ERROR"):
+        why = (done.stdout + done.stderr).strip().partition("\n")[0] or f"exit {done.returncode}"
+        raise RequestRefused("no-manager", f"{' '.join(words)}: {why}")
+    lines = (dict(re.findall(r"(\w+)=(.*?)(?=\s+\w+=|\s*$)", line)) for line in done.stdout.splitlines())
+    return [node for node in lines if "id" in node]
+
+
+def _node_changed(args: argparse.Namespace) -> int:
+    """Request only what differs from the nodelist, so that the manager may repeat a call."""
+    from corolistener.effects.confstore import Versions
+
+    settings = ask.load(args.config)
+    cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    entry = next((each for each in cluster.nodes if each.id == args.id), None)
+    if args.change == "remove":
+        return _request(args, "node-remove", {} if entry is not None else None)
+    wanted = _wanted(args, settings.vmmgr.mgrctl)
+    address = wanted.pop("ip", None)
+    if entry is None:
+        if args.change == "edit" or address is None:
+            raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
+        return _request(args, "node-add", {"address": address, **wanted})
+    if address not in (None, entry.address):
+        why = f"node {args.id} of the nodelist has the address {entry.address}, not {address}: remove it, and add it again"
+        raise RequestRefused("bad-request", why)
+    replication = {True: "on", False: "off", None: ""}[entry.replication]
+    present = {"name": entry.name, "priority": entry.priority, "replication": replication}
+    return _request(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
+
+
+def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
+    """Return the node's values from the command line, or else from the manager. Raises RequestRefused, ConfigError."""
+    given = dict(word.partition("=")[::2] for word in args.values)
+    if not given:
+        node = next((each for each in nodes(mgrctl) if each["id"] == str(args.id)), None)
+        if node is None:
+            raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
+        # The manager's name of a node is free text, and fence agents rely on the name in the nodelist.
+        given = {key: node[key] for key in VALUES if node.get(key) and key != "name"}
+    for key, value in given.items():
+        if key not in VALUES:
+            raise RequestRefused("bad-request", f"unknown key {key!r}; one of {', '.join(VALUES)}")
+        if not re.fullmatch(VALUES[key][0], value):
+            raise RequestRefused("bad-request", f"{key}: expected {VALUES[key][1]}, found {value!r}")
+    return {key: int(value) if key == "priority" else value for key, value in given.items()}
+
+
+def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None) -> int:
+    if values is None:
+        print(f"node {args.id}: nothing to change")
+    else:
+        ask.change(args.config, verb, {"id": args.id, **values})
+    return 0

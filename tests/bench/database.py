@@ -1,0 +1,66 @@
+"""How long the database accepts no writes after the master's node is killed, and how much of that is PostgreSQL's own work."""
+
+import re
+from collections.abc import Callable
+
+from lab import postgres
+from lab.agents import Power
+from lab.cluster import SEED, Cluster, Node, wait_for
+from lab.stories import QUICK, noted, settled
+
+from bench import stamps
+from bench.figures import Figure
+
+ROUNDS = 7
+NOTE = (
+    "Database: times from the logs of the new master and of its PostgreSQL, without fsync. Its own promotion lasts from"
+    " `received promote request` to `ready to accept connections`. No promotion may begin before the proof."
+)
+NAMES = (
+    "master killed: quorum callback → database writable",
+    "  of it the proof by the fence agent",
+    "  of it PostgreSQL's own promotion",
+    "  of it corolistener and its hook",
+)
+
+
+def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
+    """Kill the master `rounds` times. Raises LabError, AssertionError."""
+    found = []
+    with Cluster(settings=postgres.settings(2, 4, 8), **QUICK, **SEED) as cluster, Power(cluster, start=False):
+        master = cluster.node(4)
+        postgres.replicated(cluster, master)
+        cluster.start_corosync()
+        cluster.wait_quorate()
+        cluster.start_daemons()
+        for number in range(1, rounds + 1):
+            postgres.follow(cluster, master)
+            settled(cluster, master, cluster.nodes)
+            master = _kill(cluster, master)
+            found.append(_times(master))
+            progress(f"database {number}/{rounds}: writable after {found[-1][0]:.0f} ms")
+    columns = zip(NAMES, zip(*found, strict=True), (None, None, None, 100), strict=True)
+    return [Figure(name, "ms", values, note=NOTE, median=goal) for name, values, goal in columns]
+
+
+def _kill(cluster: Cluster, master: Node) -> Node:
+    """Return the next master. The killed node starts only after the promotion, because all nodes share the processors."""
+    before = {node: len(noted(node, "service-started")) for node in cluster.others(master)}
+    master.power_off()
+    [new] = wait_for(lambda: [n for n in before if noted(n, "service-started")[before[n] :]], "a takeover", every=0.5)
+    settled(cluster, new, list(before))
+    wait_for(lambda: master.on, "the agent has switched the node on")
+    master.start_all()
+    return new
+
+
+def _times(master: Node) -> tuple[float, ...]:
+    """Return the values for NAMES of this node's newest takeover, in ms."""
+    log = master.path(f"{postgres.DIRECTORY}.log").read_text()
+    asked, writable = (
+        float(re.findall(rf"^([\d.]+) LOG: +{text}", log, re.MULTILINE)[-1]) * 1000
+        for text in ("received promote request", "database system is ready to accept connections")
+    )
+    newest = {line.code: at for line in stamps.lines(master.log_text()) if (at := line.wall / stamps.MS) < asked}
+    quorum, proof = newest["role"], newest["proven"]
+    return writable - quorum, proof - quorum, writable - asked, asked - proof
