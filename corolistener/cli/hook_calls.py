@@ -7,7 +7,7 @@ import shlex
 import subprocess
 from typing import Any, NamedTuple
 
-from corolistener.cli import ask, render
+from corolistener.cli import ask, manager, render
 from corolistener.cli.verbs import EX_USAGE, complain, nearest
 from corolistener.client import ClientError
 from corolistener.daemon.settings import Settings, shipped_hook
@@ -32,6 +32,7 @@ def called(settings: Settings) -> dict[str, Hook]:
         "service": Hook(settings.service.hook, "[service] hook", ("status", "start", "stop", "kill")),
         "database": Hook(database, "[database] directory", ("status", "promote", "demote", "kill", *COPYING)),
         "moved": Hook(settings.service.moved, "[service] moved", ("moved",)),
+        "relocate": Hook(settings.service.relocate, "[service] relocate", ("relocate",)),
     }
 
 
@@ -143,9 +144,25 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
         members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
         replicas = [each for each in cluster.nodes if each.id in members and each != me and each.replication is not False]
         return {"replicas": " ".join(each.address for each in replicas)}
+    if verb == "relocate":
+        return _lost(args, status)
     if verb == "moved":
         return {"former": master.id if master and master != me else None, "ring": ring}
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
+
+
+def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
+    """Return the facts of `relocate`."""
+    if not status:
+        return {"vms": [], "nodes": []}
+    with ask.reader(args.config) as daemon:
+        known = ask.vms(daemon)
+    takers = {each["id"] for each in known["nodes"] if each["takes"]}
+    lost = [vm for vm in known["vms"] if vm["why"] in manager.WAITING]
+    return {
+        "vms": [{key: vm[key] for key in ("name", "uuid", "memory_mib", "node")} for vm in lost],
+        "nodes": [{"id": it["id"], "name": it["name"], "address": it["ip"]} for it in status["nodes"] if it["id"] in takers],
+    }
 
 
 def _status(args: argparse.Namespace) -> dict[str, Any]:

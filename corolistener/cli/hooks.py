@@ -15,7 +15,7 @@ from corolistener.daemon.settings import PATH, Settings, shipped_hook
 from corolistener.effects.managed import NAME
 from corolistener.errors import ConfigError, RequestRefused
 
-ACTIONS = ("list", "run", "install", "status", "node-changed")
+ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate")
 DIRECTORY = "/etc/libvirt/hooks"
 PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"

@@ -1,21 +1,26 @@
 """The work of the hooks that talk to both the manager and the daemon. Their files in vmmgr_hooks/ only call this module."""
 
 import argparse
+import json
 import os
 import re
 import subprocess
+import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from corolistener.cli import ask
-from corolistener.cli.verbs import complain
-from corolistener.client import ClientError
+from corolistener.cli.verbs import EX_USAGE, complain
+from corolistener.client import Client, ClientError, connect_admin
 from corolistener.errors import ConfigError, RequestRefused
 
 MGRCTL_S = 30
 TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
 """Refusals after which the same call may work."""
+WAITING = ("manager", "no-room")
+"""The reasons of a VM whose node is proven to run nothing, and that has no new node."""
 VALUES = {
     "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
     "name": (r"\S+", "a name without blanks"),
@@ -34,6 +39,8 @@ def arguments(verbs: Any) -> None:
     text = f"{', '.join(VALUES)}; without any, mgrctl is asked"
     changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
     changed.set_defaults(perform=partial(_as_hook, _node_changed))
+    relocate = verbs.add_parser("relocate", help="for the daemon: start lost VMs on the manager's nodes with the fewest VMs")
+    relocate.set_defaults(perform=partial(_as_hook, _relocate))
 
 
 def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
@@ -114,3 +121,62 @@ def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None)
     else:
         ask.change(args.config, verb, {"id": args.id, **values})
     return 0
+
+
+@dataclass(slots=True)
+class Host:
+    """A member on which the manager allows VMs. `id`: in the nodelist. `limit` None: any number of VMs."""
+
+    id: int
+    vms: int
+    limit: int | None
+
+
+def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
+    """Return the `members` that the manager has `listed` and not blocked. A node is found by its address, else by its name."""
+    found = []
+    for member in members:
+        same = [node for node in listed if node.get("ip") == member["address"]]
+        same += [node for node in listed if member["name"] and node.get("name") == member["name"]]
+        if same and same[0].get("active") != "off" and same[0].get("disabled") != "on":
+            vms, limit = same[0].get("countvm", ""), same[0].get("maxvmcount", "")
+            found.append(Host(member["id"], int(vms) if vms.isdecimal() else 0, int(limit) if limit.isdecimal() else None))
+    return found
+
+
+def _relocate(args: argparse.Namespace) -> int:
+    try:
+        facts = json.loads("" if sys.stdin.isatty() else sys.stdin.read())
+        names, members = [vm["name"] for vm in facts["vms"]], facts["nodes"]
+    except (ValueError, KeyError, TypeError):
+        complain("expected the daemon's facts on standard input: `corolistener hooks run relocate --dry-run` shows them")
+        return EX_USAGE
+    settings = ask.load(args.config)
+    allowed = hosts(nodes(settings.vmmgr.mgrctl), members)
+    with connect_admin(settings.paths.run, ask.CHANGE_SILENCE_S) as daemon:
+        problems = [why for name in names if (why := _start(daemon, name, allowed))]
+    if problems:
+        complain(f"{len(problems)} of {len(names)} VMs got no node: {problems[0]}")
+    return os.EX_TEMPFAIL if problems else 0
+
+
+def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
+    """Start a VM on the first host that the cluster accepts. Returns the reason if it still waits."""
+    vm = ask.find_vm(daemon, name)
+    if vm is None or vm["why"] not in WAITING:
+        return ""  # an operator has started or stopped it since
+    why = f"{name}: every member is blocked in the manager, at its limit, or unknown there by address and name"
+    for host in sorted(allowed, key=lambda host: (host.vms, host.id)):
+        if host.limit is not None and host.vms >= host.limit:
+            continue
+        try:
+            daemon.request("vm-start", {"vm": name, "node": host.id})
+        except RequestRefused as error:
+            if error.code in TEMPORARY:
+                raise
+            why = error.why
+        else:
+            host.vms += 1
+            print(f"{name}: node {host.id}", file=sys.stderr)
+            return ""
+    return why

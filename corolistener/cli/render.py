@@ -89,6 +89,7 @@ OWED = {
     "unplaced": "its node suspended it without a lease, and it is not adopted yet: `virsh resume` there ends that, too",
     "frozen": "nothing is decided about it",
     "panic": "nothing is decided in a panic",
+    "manager": "the manager has not chosen a node for it yet ([service] relocate): `vm start --on NODE` does, too",
     "soon": "it is being placed",
 }
 """Why a VM that should run does not run (core/status/vms)."""

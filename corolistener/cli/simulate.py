@@ -32,6 +32,7 @@ WORDS = {
     "TakeLock": "takes the lock file",
     "ReleaseLock": "removes the lock file",
     "TakeDatabase": "takes the database into use",
+    "RelocateVms": "asks the manager to relocate the VMs of lost nodes",
     "FollowDatabase": "makes its database follow the master's",
     "StartService": "starts the service",
     "StopService": "stops the service",

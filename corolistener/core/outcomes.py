@@ -5,7 +5,7 @@ from collections.abc import Callable
 from corolistener.core.configuration import coordinator
 from corolistener.core.fencing import agents
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import mastership, standby
+from corolistener.core.mastership import delegation, mastership, standby
 from corolistener.core.membership import connectivity
 from corolistener.core.operators import orders
 from corolistener.core.protocol.events import Finished, Outcome, Result
@@ -35,6 +35,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.WATCHDOG: watchdog.fed,
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,
+    Owner.DELEGATION: delegation.finished,
     Owner.REQUESTS: orders.finished,
 }
 """Each function returns False if its room no longer waits for this ticket."""

@@ -8,7 +8,7 @@ from corolistener.core import passes, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, mastership, service_limits, standby
+from corolistener.core.mastership import ability, delegation, mastership, service_limits, standby
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import orders
@@ -44,9 +44,10 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     ability.proceed(s, now)
     mastership.act(s, now)
     mastership.forget(s, now)
+    delegation.proceed(s, now)
     mastership.fulfil(s, now)
     standby.proceed(s, now)
-    return *mastership.deadline(s), service_limits.deadline(s), ability.deadline(s), s.standby.deadline()
+    return *mastership.deadline(s), service_limits.deadline(s), ability.deadline(s), s.standby.deadline(), s.delegation.again_at
 
 
 def _configuration(s: State, now: Instant) -> Deadlines:

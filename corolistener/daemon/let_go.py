@@ -48,6 +48,7 @@ class Programs:
     hook: str
     unit: str | None
     moved: str | None = None
+    relocate: str | None = None
 
 
 def run(path: str | None, after_stop: bool) -> int:

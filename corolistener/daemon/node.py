@@ -76,14 +76,8 @@ class Node:
         self._links: asyncio.Task[None] | None = None
         self.addresses = Addresses(settings.address, self.observe)
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
-        self.service = Service(
-            settings.service,
-            settings.cluster.corosync_conf,
-            settings.paths.run,
-            settings.database.facts(),
-            settings.facts(),
-            log.say,
-        )
+        facts = settings.database.facts(), settings.facts()
+        self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
         self.memory = Memory(settings.paths.state, self._put_aside)
@@ -311,7 +305,10 @@ class Node:
             care=self.estate.care(),
             relied_on=relied_on(settings, self._vms),
             serving=Serving(
-                int(settings.service.timeout_s * 1000), settings.service.killable, settings.database.directory is not None
+                int(settings.service.timeout_s * 1000),
+                settings.service.killable,
+                settings.database.directory is not None,
+                settings.service.relocate is not None,
             ),
             pid=os.getpid(),
         )

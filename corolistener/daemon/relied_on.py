@@ -31,6 +31,8 @@ def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
         said |= _said(table, vms if table == "vms" else getattr(settings, table), keys)
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
+    if settings.service.relocate is not None:
+        said["service.relocate"] = "yes"
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))

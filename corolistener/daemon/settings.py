@@ -81,6 +81,7 @@ class Service:
     hook: Annotated[str, kinds.PATH] = shipped_hook("service")
     unit: Annotated[str | None, kinds.UNIT] = None
     moved: Annotated[str | None, kinds.PATH] = None
+    relocate: Annotated[str | None, kinds.PATH] = None
     timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
     killable: Annotated[bool, kinds.FLAG] = True
 
@@ -256,7 +257,12 @@ class Settings:
 
     def hooks(self) -> tuple[str, ...]:
         """Return the programs that a master needs."""
-        hooks = (self.service.hook, self.service.moved, self.database.hook if self.database.directory else None)
+        hooks = (
+            self.service.hook,
+            self.service.moved,
+            self.service.relocate,
+            self.database.hook if self.database.directory else None,
+        )
         return tuple(hook for hook in hooks if hook is not None)
 
     def facts(self) -> dict[str, str]:

@@ -14,8 +14,8 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from corolistener.core.protocol.actions import KillService, StartService, StopService, TakeDatabase
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.service_actions import BackgroundAction, FollowDatabase, RelocateVms
 from corolistener.effects import belongings
 from corolistener.effects.programs import Programs as Running
 from corolistener.effects.programs import how, remedy
@@ -30,13 +30,17 @@ OUTPUT_MOST = 1000
 DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
 """How long a failed promotion counts against this node. Only the next promotion can show that its cause is gone."""
+NO_REPLICA = (
+    "this node has `replication: off`, so the service waits for a node with a replica;"
+    " to use old data that is here, run `corolistener node edit NODE --replication on`"
+)
 
 Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
 """A list can be long, so it is only on stdin."""
 
 
 class Programs(Protocol):
-    """The programs to run: `hook` for the service, `moved` (optional) after a move. `unit` (optional) is passed to the hook."""
+    """The programs to run: `hook` for the service, and the optional `moved` and `relocate`. `unit` is passed to the hook."""
 
     @property
     def hook(self) -> str: ...
@@ -44,6 +48,8 @@ class Programs(Protocol):
     def unit(self) -> str | None: ...
     @property
     def moved(self) -> str | None: ...
+    @property
+    def relocate(self) -> str | None: ...
 
 
 class Service:
@@ -86,7 +92,7 @@ class Service:
         """Stop reading from processes that hooks left running. These processes continue."""
         self._running.close()
 
-    async def perform(self, action: StartService | StopService | KillService | TakeDatabase | FollowDatabase) -> Outcome:
+    async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
         """Carry out one action of lane `service`. Cancelling it ends the hook. Raises EffectError if the hook cannot be run."""
         match action:
             case StartService():
@@ -99,6 +105,10 @@ class Service:
                 return await self._kill_all(action.reason.value)
             case FollowDatabase():
                 return await self._of_database("FollowDatabase", "follow", primary=action.primary, node=action.name)
+            case RelocateVms():
+                return await self._relocate(action)
+            case TakeDatabase(stale=True):
+                return Outcome(Result.FAILED, NO_REPLICA)
             case TakeDatabase():
                 promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas))
                 if promoted.result is not Result.DONE or (self._database and self._programs.moved is None):
@@ -107,6 +117,18 @@ class Service:
                     return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
                 more = {"former": action.former, "ring": str(action.until.ring)}
                 return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
+
+    async def _relocate(self, action: RelocateVms) -> Outcome:
+        if self._programs.relocate is None:
+            return Outcome(Result.SUPERSEDED)  # the settings have changed since
+        facts: dict[str, Fact] = {
+            "vms": [
+                {"name": row.vm.name, "uuid": row.vm.uuid, "memory_mib": row.vm.memory_kib // 1024, "node": row.node}
+                for row in action.vms
+            ],
+            "nodes": [{"id": node.id, "name": node.name, "address": node.address} for node in action.nodes],
+        }
+        return await self._outcome("RelocateVms", self._programs.relocate, "relocate", facts)
 
     async def _of_database(self, action: str, verb: str, **facts: str) -> Outcome:
         """Run the hook that controls the service's PostgreSQL server; done if there is none."""

@@ -26,9 +26,9 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     Until,
 )
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.service_actions import BackgroundAction, FollowDatabase
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 
@@ -73,7 +73,7 @@ def lets_go(action: TicketedAction) -> bool:
 
 def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
     """Return whether an action ends an earlier one of its lane that has not ended yet."""
-    if isinstance(action, KillService) or isinstance(earlier, FollowDatabase):
+    if isinstance(action, KillService) or isinstance(earlier, BackgroundAction):
         return True
     return lets_go(action) and yields(earlier)
 

@@ -25,8 +25,8 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
 from corolistener.sim import conffile
@@ -170,6 +170,8 @@ def fault_of(action: TicketedAction) -> str:
             return "service-start"
         case StopService():
             return "service-stop"
+        case RelocateVms():
+            return "relocate"
         case HoldAddress():
             return "address"
         case ReloadConfig():
@@ -189,6 +191,7 @@ LATENCY_MS: dict[type[object], tuple[int, int, int]] = {
     ReleaseLock: (1, 0, 10),
     TakeDatabase: (100, 0, 3000),
     FollowDatabase: (200, 50, 20_000),
+    RelocateVms: (300, 50, 3000),
     StartService: (300, 50, 3000),
     StopService: (200, 20, 900),
     KillService: (30, 5, 300),

@@ -175,7 +175,7 @@ class Teller(VmVerbs, FaultVerbs):
             database="database" in words,
             two_node="two_node" in words,
             quorum=read_quorum(words),
-            serving=Serving(promotes="postgresql" in words),
+            serving=Serving(promotes="postgresql" in words, relocates="manager" in words),
         )
         if options.quorum.votes and len(options.quorum.votes) != int(count):
             raise ValueError(f"{count} nodes need as many votes: votes=1,1,...")

@@ -102,6 +102,7 @@ class Plan:
             *["keep"] * (o.on_takeover is OnTakeover.KEEP),
             *["database"] * o.database,
             *["postgresql"] * o.serving.promotes,
+            *["manager"] * o.serving.relocates,
             *["two_node"] * o.two_node,
             *o.quorum.words(),
             *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),

@@ -39,7 +39,7 @@ from corolistener.core.protocol.messages import Heartbeat, Message
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.engine.speech import Heard
 from corolistener.ids import Instant, NodeId
-from corolistener.sim import checkers, corosync_lane, serving
+from corolistener.sim import checkers, corosync_lane, manager, serving
 from corolistener.sim.conffile import Disk
 from corolistener.sim.conffile import read as file_read
 from corolistener.sim.heap import Chance, Heap
@@ -217,7 +217,7 @@ class Daemon:
             text, file = machine.disk.text, machine.disk.load()[0].id if family_of(action) == "config" else None
             if isinstance(action, corosync_lane.Asked):
                 return corosync_lane.carry_out(world, machine.id, action)
-            outcome = do(machine, action, lambda: world.reload(machine.id))
+            outcome = manager.carry_out(world, machine.id, action) or do(machine, action, lambda: world.reload(machine.id))
             if file is not None and machine.disk.text != text:
                 world.checker.after(machine, action, file)
             return outcome

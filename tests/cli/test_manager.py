@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from daemon.serving import Told
 
+from corolistener.cli.manager import Host, hosts
+
 from .conftest import Type
 from .test_config import CONF
 
@@ -74,3 +76,14 @@ def test_a_change_that_is_not_made_gets_one_line(typed: Type, words: str, status
     done = typed("hooks", "node-changed", *words.split())
     assert (done.status, done.err.count("\n")) == (status, 1)
     assert why in done.err
+
+
+def test_only_members_that_the_manager_allows_get_vms() -> None:
+    members = [{"id": node, "name": f"n{node}", "address": f"10.0.0.{node}"} for node in range(1, 5)]
+    listed = [
+        {"ip": "10.0.0.1", "countvm": "3", "maxvmcount": "9"},
+        {"name": "n2"},
+        {"name": "n3", "active": "off"},
+        {"name": "x"},
+    ]
+    assert hosts(listed, members) == [Host(1, 3, 9), Host(2, 0, None)]

@@ -17,9 +17,9 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     Until,
 )
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
+from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.engine.lanes import KILL_MS, MIGRATION_MS, MOST, Lane
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 

@@ -24,6 +24,7 @@ wal_log_hints = on
 wal_keep_size = 64
 wal_retrieve_retry_interval = 500ms
 shared_buffers = 8MB
+autovacuum = off
 fsync = {fsync}
 """
 ACCESS = """

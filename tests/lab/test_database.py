@@ -1,7 +1,7 @@
 """The manager's database moves with the master: real PostgreSQL servers, corosync and daemons, and a client that writes all the
 time through the cloud IP. The daemons keep their events in the same database.
 
-The stories share one cluster. Each begins and ends with three healthy nodes, whichever of them is master."""
+Most stories share one cluster. Each begins and ends with three healthy nodes, whichever of them is master."""
 
 import json
 import re
@@ -12,9 +12,11 @@ import pytest
 from lab import postgres
 from lab.agents import Power
 from lab.cluster import SEED, Cluster, Node, wait_for
-from lab.conftest import raise_cluster
+from lab.conftest import MakeCluster, raise_cluster
+from lab.machine import CHECKOUT
+from lab.node import daemon_argv
 from lab.postgres import Writer, configure, follow, primaries, sql
-from lab.stories import QUICK, noted, refused, settled, status
+from lab.stories import CALM, QUICK, master_is, noted, refused, settled, status
 from lab.texts import CLOUD_IP
 
 LIMIT_S = 180
@@ -149,3 +151,26 @@ def test_a_failed_promotion_is_told_and_retried_and_the_next_node_takes_over(clu
     second.stop_daemon()  # a new process does not know of the failure
     second.start_daemon()
     healthy(cluster)
+
+
+def test_the_last_node_has_replication_off_and_does_not_serve_its_old_copy(make_cluster: MakeCluster) -> None:
+    """Only one node has a replica. The manager has switched the others off, and their data is still there."""
+    cluster = make_cluster(settings=postgres.settings(2, 4, 8), **CALM, **SEED)
+    n2, n4, n8 = cluster.nodes
+    postgres.replicated(cluster, n4)
+    with Power(cluster):
+        cluster.start_daemons()
+        settled(cluster, n4)
+        for node in (n2, n8, n8):
+            words = [str(CHECKOUT / "vmmgr_hooks/node-changed"), "edit", str(node.nodeid), "replication=off"]
+            n4.run(words, env={"COROLISTENER_PROGRAM": daemon_argv()[0]})
+        assert n4.config_version() == 3, "the repeated call has changed nothing"
+        postgres.hook(n2, "kill")
+        sql(n4, "create table newer (n int)")
+        n4.stop_daemon()
+        wait_for(lambda: "replication: off" in "".join(noted(n2, "effect-failed")), "n2 says why it does not serve", LIMIT_S)
+        assert noted(n2, "replication-off-master")
+        assert (n2.holds(CLOUD_IP), n2.service_log(), primaries(cluster)) == (True, [], [])
+        n4.start_daemon()
+        master_is(cluster, n4, limit=LIMIT_S)
+        assert sql(n4, "insert into newer values (1) returning n") == "1"

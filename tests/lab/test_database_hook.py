@@ -91,10 +91,10 @@ def test_a_returned_primary_whose_wal_is_gone_gets_a_new_copy(cluster: Cluster) 
         sql(n2, "checkpoint")
     n1.power_on()
     n1.run(["sh", "-c", f"rm {postgres.DIRECTORY}/pg_wal/0*"])  # without its own WAL, pg_rewind is impossible
-    n1.run(["mkdir", "-p", f"{postgres.DIRECTORY}.old/base"])  # left by an earlier copy that did not work
+    n1.run(["mkdir", "-p", f"{postgres.DIRECTORY}.before-copy/base"])  # left by an earlier copy that did not work
     assert "a new copy is made" in hook(n1, "rejoin", primary=n2.address)[1]
     wait_for(lambda: count(n1) == "4000", "n1 has all rows")
-    assert not n1.path(f"{postgres.DIRECTORY}.old").exists()
+    assert not n1.path(f"{postgres.DIRECTORY}.before-copy").exists()
 
 
 def test_another_database_is_never_overwritten_and_never_promoted(cluster: Cluster) -> None:
@@ -133,6 +133,12 @@ def test_a_killed_primary_returns_as_a_standby(cluster: Cluster) -> None:
     hook(n2, "promote", replicas=n3.address)
     hook(n1, "follow", primary=n2.address)
     assert state(n1)["role"] == "standby"
+
+    hook(n1, "kill")
+    n1.path(f"{postgres.DIRECTORY}.rewinding").touch()  # as if the hook had been ended during pg_rewind
+    assert "pg_rewind has not finished" in hook(n1, "promote", check=False)[1]
+    assert "a new copy is made" in hook(n1, "follow", primary=n2.address)[1]
+    assert state(n1)["streams"]
 
 
 def test_after_a_loss_of_power_another_process_with_the_servers_pid_is_left_alone(cluster: Cluster) -> None:

@@ -1,6 +1,9 @@
 """Random runs with VMs. Faults also affect users, hypervisors, watchdogs, fence agents and the ledger's disk."""
 
 import os
+from dataclasses import replace
+
+from corolistener.sim.seeds import draw, play
 
 from .runs import passes
 
@@ -19,6 +22,14 @@ def test_always() -> None:
 def test_large() -> None:
     for seed in LARGE:
         passes(seed, 60, (3, 9))
+
+
+def test_a_careless_manager_relocates() -> None:
+    for seed in range(4, 10):
+        plan = draw(seed, (3, 5), vms=VMS)
+        plan.options.serving = replace(plan.options.serving, relocates=True)
+        violation = play(plan).violation
+        assert violation is None, plan.story(violation)
 
 
 def test_fresh() -> None:

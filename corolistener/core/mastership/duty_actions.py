@@ -48,13 +48,14 @@ def taking(
     ports: tuple[int, ...],
     former: NodeId | None,
     replicas: tuple[str, ...],
+    stale: bool,
 ) -> TicketedAction:
     """Return the action that takes one duty."""
     match name:
         case DutyName.ADDRESS:
             return HoldAddress(ticket, address, until, reason)
         case DutyName.DATABASE:
-            return TakeDatabase(ticket, until, former, replicas)
+            return TakeDatabase(ticket, until, former, replicas, stale)
         case DutyName.SERVICE:
             return StartService(ticket, until, ports, reason)
         case DutyName.SERVICE_LOCK | DutyName.RELOCATED_LOCK:

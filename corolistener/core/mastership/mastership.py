@@ -203,6 +203,8 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     planned = s.lease.valid(now) and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
     service_limits.bound(s, planned, now)
     wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
+    if s.delegation.ticket is not None and s.duties.relocated_lock.had is False:
+        wanted[DutyName.RELOCATED_LOCK] = False  # the manager is still relocating
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
     for duty in s.duties.all():
@@ -244,7 +246,7 @@ def _take_up(s: MastershipScope, duty: Duty, wish: bool, now: Instant) -> None:
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
         ports, replicas = s.local_file.cluster.ports, standby.replicas(s)
-        action = duty_actions.taking(duty.name, ticket, until, reason, address, ports, former, replicas)
+        action = duty_actions.taking(duty.name, ticket, until, reason, address, ports, former, replicas, standby.stale(s))
     elif duty is s.duties.service and service_limits.overdue(s, now):
         action = KillService(ticket, reason)
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)

@@ -7,7 +7,7 @@ from corolistener.core.model.lifecycle import Phase
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.messages import Able
-from corolistener.ids import Instant, NodeId, Ticket
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 FOLLOWS_MS = 60_000
 """How often the database of a node that is not master is compared with the master's."""
@@ -109,3 +109,14 @@ class Role:
     def surrender(self) -> None:
         """Act as master no more, because an invariant is broken."""
         self.acting = False
+
+
+@dataclass(slots=True)
+class Delegation:
+    """The calls of the hook `relocate`. `reported`: the VMs that it has got and that still wait, with their generations.
+    `calls`: how many calls have ended since it got a new VM."""
+
+    ticket: Ticket | None = None
+    reported: frozenset[tuple[VmName, int]] = frozenset()
+    calls: int = 0
+    again_at: Instant = Instant(0)

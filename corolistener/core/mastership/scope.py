@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.mastership.duties import Duties
-from corolistener.core.mastership.role import Ability, Elected, Holders, Role, Standby
+from corolistener.core.mastership.role import Ability, Delegation, Elected, Holders, Role, Standby
 from corolistener.core.vms.scope import VmsScope
 
 
@@ -16,4 +16,5 @@ class MastershipScope(VmsScope):
     role: Role
     duties: Duties = field(default_factory=Duties)
     standby: Standby = field(default_factory=Standby)
+    delegation: Delegation = field(default_factory=Delegation)
     ability: Ability = field(default_factory=Ability)

@@ -5,10 +5,10 @@ master's server accepts writes."""
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
+from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.ids import Instant, Ticket
 
 PATIENT_TIMES = 8
@@ -21,6 +21,12 @@ def replicas(s: MastershipScope) -> tuple[str, ...]:
         return ()
     entries = (s.entry(node) for node in s.group.present if node != s.me)
     return tuple(entry.address for entry in entries if entry is not None and entry.replication is not False)
+
+
+def stale(s: MastershipScope) -> bool:
+    """Return whether this node does not replicate the database. Then data that it still has may be of any age."""
+    me = s.entry(s.me)
+    return s.config.serving.promotes and me is not None and me.replication is False
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:

@@ -75,11 +75,13 @@ class Serving:
 
     `killable` False: it runs elsewhere and cannot be killed from here. Any stop may take `stop_ms`, and the other nodes wait.
     `promotes`: the service has a PostgreSQL server on every node, and the master's is the primary.
+    `relocates`: the service chooses new nodes for the VMs of lost nodes, instead of the planner.
     """
 
     stop_ms: int = 60_000
     killable: bool = True
     promotes: bool = False
+    relocates: bool = False
 
     @property
     def announced_ms(self) -> int:

@@ -59,6 +59,11 @@ class Placed:
     later: Later = ()
 
     @property
+    def relocatable(self) -> bool:
+        """The VM must be relocated if its node is lost. If it was moving, `migration.ended` first ends the move."""
+        return self.on and not self.frozen and not self.to
+
+    @property
     def holders(self) -> tuple[NodeId, ...]:
         """The nodes that may hold the VM's memory."""
         return (self.node,) if self.to == NOBODY else (self.node, self.to)

@@ -213,6 +213,7 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
             raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: it has to be destroyed there first")
     if why := inputs.fits(s, anew.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
+    s.out.note(NoteCode.VM_PLACED, vm=name, node=node, was=anew.node, generation=anew.generation)
     return replace(anew, node=choices.chosen(s.out, Placement(anew.vm, node), "ordered"), frozen="")
 
 

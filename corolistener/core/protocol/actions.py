@@ -19,11 +19,11 @@ from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
-from corolistener.core.protocol.database_actions import FollowDatabase
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import Policy
+from corolistener.core.protocol.service_actions import BackgroundAction
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
@@ -101,13 +101,14 @@ class TakeDatabase:
     """Make this node's PostgreSQL server the primary, and run the `moved` hook, if they are configured. Lane `service`.
 
     `former`: the node that served before; None if no other node is known to have served since this node did. `replicas`: the
-    addresses of other members with a replica, because one of them may have received more than this node.
+    addresses of other members with a replica, which may have received more. `stale`: this node has `replication: off`.
     """
 
     ticket: Ticket
     until: Until
     former: NodeId | None
     replicas: tuple[str, ...] = ()
+    stale: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -367,7 +368,7 @@ TicketedAction = (
     | TakeLock
     | ReleaseLock
     | TakeDatabase
-    | FollowDatabase
+    | BackgroundAction
     | StartService
     | StopService
     | KillService

@@ -36,7 +36,7 @@ from corolistener.core.protocol.actions import (
     WithdrawConfig,
 )
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
-from corolistener.core.protocol.database_actions import FollowDatabase
+from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 
 Family = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
 """Kinds of lanes. One effect carries out all actions of a kind."""
@@ -49,7 +49,7 @@ def family_of(action: TicketedAction) -> Family:
             return "address"
         case TakeLock() | ReleaseLock():
             return "lock"
-        case TakeDatabase() | FollowDatabase() | StartService() | StopService() | KillService():
+        case TakeDatabase() | FollowDatabase() | RelocateVms() | StartService() | StopService() | KillService():
             return "service"
         case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig() | ReloadConfig():
             return "config"

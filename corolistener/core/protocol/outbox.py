@@ -21,6 +21,7 @@ class Owner(Enum):
     WATCHDOG = "watchdog"
     DUTIES = "duties"
     STANDBY = "standby"
+    DELEGATION = "delegation"
     REQUESTS = "requests"
 
 

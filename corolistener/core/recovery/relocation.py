@@ -73,8 +73,8 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return rows with new nodes for the VMs of lost nodes that are proven to run nothing."""
     rows = s.replica.ledger.placements
     names = {name for node in lost for name in s.replica.ledger.at.get(node, ())}
-    owed_vms = {name: rows[name] for name in names if _is_lost(rows[name], lost)}
-    if not owed_vms:
+    owed_vms = {name: rows[name] for name in names if rows[name].relocatable}
+    if not owed_vms or s.config.serving.relocates:  # see core/mastership/delegation
         return {}
     planned = inputs.choose(s, owed_vms.values())
     for each in planned.owed:
@@ -88,11 +88,6 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
         choices.chosen(s.out, placement, "node-lost")
         s.out.note(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found
-
-
-def _is_lost(row: Placed, lost: set[NodeId]) -> bool:
-    """Return whether the VM must be relocated. If it was moving, `migration.ended` first ends the move."""
-    return row.on and not row.frozen and not row.to and row.node in lost
 
 
 # -- panic

@@ -8,7 +8,7 @@ from corolistener.ids import Instant
 EVERY_MS = 60_000
 NAMES_MOST = 10
 """Maximum number of names in a log line. If 10 000 VMs wait for the same reason, the log gets one line."""
-TOLD = ("frozen", "given-up", "no-room", "unkept", "unplaced")
+TOLD = ("frozen", "given-up", "manager", "no-room", "unkept", "unplaced")
 """Reasons that are logged here. core/fencing/proofs logs missing proofs, per node; a panic is logged for the cluster."""
 
 

@@ -246,7 +246,7 @@ def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, t
     if sight.refused is None:
         sight.refused = _refused(s)
     refusals = sight.refused.get(row.vm.name)
-    return ("no-room", refusals) if refusals is not None else ("soon", ())
+    return ("no-room", refusals) if refusals is not None else ("manager" if s.config.serving.relocates else "soon", ())
 
 
 def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:

@@ -1,0 +1,53 @@
+"""Relocation by the manager (`[service] relocate`): the master reports the VMs of proven nodes to a hook, and plans nothing.
+
+The manager only chooses nodes. It starts each VM with an operator's request, which the master checks like any other.
+The hook's outcome changes nothing: it is called again, by any master, as long as the ledger has such VMs (decisions/0037)."""
+
+from corolistener.core.ledger import replication
+from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import inputs
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.protocol.service_actions import RelocateVms
+from corolistener.ids import Instant, Ticket
+
+
+def proceed(s: MastershipScope, now: Instant) -> None:
+    """Call the hook while the manager runs here: at once for VMs that it has not got yet, else after a pause that grows."""
+    delegation, service = s.delegation, s.duties.service
+    if not s.config.serving.relocates or delegation.ticket is not None:
+        return
+    if not s.role.acting or not service.had or service.found or s.replica.ledger.panic is not None:
+        delegation.reported = frozenset()
+        return
+    if not s.replica.open or replication.stable(s) < s.replica.version.index:
+        return  # a proof counts when it is committed
+    owed = _owed(s)
+    before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)
+    if not delegation.reported <= before:
+        delegation.calls, delegation.again_at = 0, now
+    if owed and now >= delegation.again_at:
+        delegation.ticket = s.out.ticket(Owner.DELEGATION)
+        owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
+        entries = (s.entry(each.node) for each in inputs.takers(s))
+        s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
+
+
+def _owed(s: MastershipScope) -> list[Placed]:
+    ledger = s.replica.ledger
+    lost = [node for node in ledger.proofs if ledger.proven(node) is not None and not presence.here(s, node)]
+    return [row for node in lost for name in ledger.at.get(node, ()) if (row := ledger.placements[name]).relocatable]
+
+
+def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record how the hook ended. Returns True, because only one call is in flight."""
+    s.delegation.ticket = None
+    s.delegation.calls += 1
+    pause_ms = s.config.timing.pause_ms(s.delegation.calls)
+    s.delegation.again_at = Instant(now + pause_ms)
+    if outcome.result not in (Result.DONE, Result.SUPERSEDED):
+        s.out.note(NoteCode.EFFECT_FAILED, action="relocate", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)
+    return True

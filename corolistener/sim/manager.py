@@ -1,0 +1,36 @@
+"""A manager that relocates VMs itself (`[service] relocate`). It is as careless as a real one may be."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.actions import TicketedAction
+from corolistener.core.protocol.events import OrderAsked, Outcome, Result
+from corolistener.core.protocol.requests import StartOrder
+from corolistener.core.protocol.service_actions import RelocateVms
+from corolistener.ids import NodeId
+
+if TYPE_CHECKING:
+    from corolistener.sim.world import World
+
+
+def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | None:
+    """Request the start of each VM on all nodes at once, the last node first, and report success without waiting.
+
+    With the fault `relocate-lies`, and sometimes by chance, it requests nothing. Returns None for other actions.
+    """
+    if not isinstance(action, RelocateVms):
+        return None
+    if "relocate-lies" not in world.machines[at].hung and not world.chance.happens(0.2):
+        for place, row in enumerate(action.vms):
+            world.heap.after(20 * place + world.chance.vary(1, 1, 200), partial(_start, world, at, row, action))
+    return Outcome(Result.DONE)
+
+
+def _start(world: "World", at: NodeId, row: Placed, action: RelocateVms) -> None:
+    daemon = world.daemons.get(at)
+    if daemon is None or daemon.pump.core.state.replica.ledger.placements.get(row.vm.name) != row:
+        return  # as the shipped hook, it leaves a VM alone that an operator has stopped since
+    for node in reversed(action.nodes):
+        world.requests += 1
+        daemon.take(OrderAsked(world.requests, StartOrder(row.vm.name, node.id), "manager"))
