@@ -13,6 +13,7 @@ import pytest
 from lab.cluster import Cluster, Node
 from lab.stories import QUICK as TIMERS
 from lab.stories import noted, refused, settled
+from lab.test_client import a_disallowed_node_has_no_ports
 from lab.test_votes import column
 from lab.vm_stories import QUICK, cared_for, settings
 from lab.waiting import wait_for
@@ -78,6 +79,7 @@ def test_all_five_nodes_have_one_verdict(five: Cluster) -> None:
     five.heal()
 
     wait_for(lambda: all(column(node, "type") == "MddMM" for node in five.nodes), "all see the same two nodes")
+    a_disallowed_node_has_no_ports(n2, n5)
     (table,) = {node.cli("nodes").stdout for node in five.nodes}
     print(table)
     assert table.startswith("NOTE: There are 2 disallowed nodes.\n")
