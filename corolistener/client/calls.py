@@ -243,7 +243,7 @@ def close(self: Link) -> Steps[None]:
     If messages were sent since the last flush(), this flushes first, and raises the errors of flush().
     """
     try:
-        if self.unflushed and not self.failure:
+        if self.unflushed:
             yield from flush(self)
     finally:
         self.close()
@@ -316,7 +316,7 @@ def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None
 def reload(self: Link) -> Steps[int]:
     """Admin: give this node's corosync.conf to all members, like `corolistener version -r`. Returns its version.
 
-    It is refused unless its config_version is higher than the version in force. In libcman: cman_set_version.
+    Refusals: not-newer (its config_version), and those of a change of corosync.conf. In libcman: cman_set_version.
     """
     return int((yield from _ask(self, "reload", {}, None))["version"])
 

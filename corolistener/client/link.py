@@ -90,6 +90,7 @@ class Link:
             if condition():
                 break
             if self.failure:
+                self.unflushed = False  # close() need not report the failure again
                 raise ClientError(self.failure)
             if end is not None and time.monotonic() >= end:
                 return False
@@ -99,6 +100,7 @@ class Link:
     def require(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[None]:
         """The same, but a timeout ends the session. Raises ClientError."""
         if not (yield from self.until(condition, timeout_s)):
+            self.unflushed = False
             raise self.fail(f"the daemon says nothing for {timeout_s:g} s")
 
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
@@ -206,6 +208,7 @@ class Link:
 
     def close(self) -> None:
         """End the session and release its descriptors."""
+        self.unflushed = False
         self.fail("the session is closed")
         if self._selectable is not None:
             (both, kept), self._selectable = self._selectable, None

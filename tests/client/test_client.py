@@ -119,6 +119,16 @@ def test_a_server_that_misbehaves_is_a_client_error(tmp_path: Path, answer: Any,
         Client(path).status()
 
 
+def test_closing_reports_messages_that_may_be_lost(tmp_path: Path) -> None:
+    with answering(tmp_path / "s", lambda client: (client.recv(100), client.sendall(encode({"event": "NEW"})))) as path:
+        session = Client(path)
+        session.send(7, b"")
+    assert session.dispatch(print) == 1  # it also reads the end of the connection, but has something to return
+    with pytest.raises(ClientError, match="hung up"):
+        session.close()
+    session.close()
+
+
 def test_a_silent_daemon_does_not_hang_its_clients(tmp_path: Path) -> None:
     asked = threading.Event()
     with answering(tmp_path / "s", lambda _: asked.wait(30)) as path:
