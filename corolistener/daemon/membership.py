@@ -170,6 +170,7 @@ class _Handles:
             each[NodeId(node)] = info.votes
         if info is None:
             return events.VotesCounted(0, (), 0)
+        info = self.votes.getinfo(0)  # each node has its own flags of the device, and votequorum counts ours
         casting = bool(info.flags & votequorum.Flag.QDEVICE_CAST_VOTE)
         return events.VotesCounted(
             info.quorum,
