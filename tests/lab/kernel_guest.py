@@ -24,6 +24,7 @@ from lab.machine import CHECKOUT, LabError
 KERNEL = CHECKOUT / ".guest/vmlinuz"
 MODULES = CHECKOUT / ".guest/lib"
 QEMU, BUSYBOX = "qemu-system-x86_64", "busybox"
+PRESS = "guest: press the power button"
 MEMORY = "256M"
 LIMIT_S = 600  # usually it takes 15 s; without KVM, on a busy machine, a guest is ten times slower
 
@@ -32,7 +33,7 @@ INIT = """#!/bin/busybox sh
 busybox mount -t proc proc /proc
 busybox mount -t sysfs sys /sys
 busybox mount -t devtmpfs dev /dev
-busybox modprobe -a virtio_pci 9pnet_virtio 9p
+busybox modprobe -a virtio_pci 9pnet_virtio 9p {drivers}
 busybox modprobe i6300esb {dog}
 busybox mount -t 9p -o ro,trans=virtio,version=9p2000.L,msize=131072,cache=loose host /host
 for each in dev proc sys; do busybox mount --bind /$each /host/$each; done
@@ -89,26 +90,26 @@ def accelerator() -> list[str]:
     return ["-accel", "tcg", "-icount", "shift=2"]
 
 
-def play(story: str, *, dog: str = "") -> Told:
-    """Run a story of lab.guest_stories in a new guest. `dog` are the options for its watchdog driver."""
-    python = [sys.executable, "-u", "-B", "-m", "lab.guest_stories", story]
-    command = ["/usr/bin/env", "-i", f"PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests", "PATH=/usr/bin:/bin", *python]
-    return boot(RUN.format(command=shlex.join(command)), dog=dog)
+def play(story: str, *, dog: str = "", module: str = "lab.guest_stories", drivers: str = "") -> Told:
+    """Run a story of `module` in a new guest. `dog`: the options for its watchdog driver. `drivers`: more kernel modules."""
+    python = [sys.executable, "-u", "-B", "-m", module, story]
+    command = ["/usr/bin/env", "-i", f"PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests", "PATH=/usr/bin:/bin:/usr/sbin", *python]
+    return boot(RUN.format(command=shlex.join(command)), dog=dog, drivers=drivers)
 
 
-def boot(then: str, *, dog: str = "", memory: str = MEMORY) -> Told:
+def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "") -> Told:
     """Boot a guest whose pid 1 continues with the shell lines `then`, and watch it until it ends.
 
     Raise LabError with the console's text if it has not ended after LIMIT_S. Nothing of the guest is left in any case.
     """
     with tempfile.TemporaryDirectory(prefix=f"corolab-{os.getpid()}-guest-") as place:
         directory = Path(place)
-        initramfs(directory, INIT.format(dog=dog, then=then))
+        initramfs(directory, INIT.format(dog=dog, then=then, drivers=drivers))
         console = directory / "console"
         ours, its = socket.socketpair()
         with ours, _process(arguments(directory, its.fileno(), memory), its):
             try:
-                events = watch(ours)
+                events = watch(ours, console)
             except TimeoutError:
                 said = console.read_text(errors="replace") if console.exists() else ""
                 raise LabError(f"the guest has not ended after {LIMIT_S} s; its console:\n{said}") from None
@@ -159,19 +160,25 @@ def initramfs(directory: Path, init: str) -> None:
     subprocess.run(["sh", "-ec", packing, "pack", BUSYBOX], cwd=root, check=True)
 
 
-def watch(monitor: socket.socket) -> list[tuple[str, Any]]:
+def watch(monitor: socket.socket, console: Path) -> list[tuple[str, Any]]:
     """Start the guest and read QEMU's events until it ends. Raise TimeoutError after LIMIT_S, ConnectionError if it never ran.
 
-    A SHUTDOWN event is listed under its reason.
+    A SHUTDOWN event is listed under its reason. The power button is pressed once, when PRESS is on the console.
     """
     end = time.monotonic() + LIMIT_S
     for command in ("qmp_capabilities", "cont"):
         monitor.sendall(json.dumps({"execute": command}).encode() + b"\n")
-    answered, events, text = 0, [], b""
+    answered, events, text, pressed = 0, [], b"", False
+    monitor.settimeout(0.2)
     while True:
-        monitor.settimeout(max(0.001, end - time.monotonic()))
         try:
             more = monitor.recv(65536)
+        except TimeoutError:
+            if time.monotonic() >= end:
+                raise
+            if answered and not pressed and (pressed := PRESS.encode() in console.read_bytes()):
+                monitor.sendall(b'{"execute": "system_powerdown"}\n')
+            continue
         except ConnectionResetError:
             more = b""
         if not more:

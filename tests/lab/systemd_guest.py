@@ -11,10 +11,13 @@ from lab.machine import CHECKOUT
 SYSTEMD = Path("/lib/systemd/systemd")
 UNITS = "/etc/systemd/system"
 CONSOLE = "StandardOutput=file:/dev/console\nStandardError=file:/dev/console\n"
-TARGETS = "basic sysinit sockets shutdown umount final reboot poweroff network network-online remote-fs"
+TARGETS = "basic sysinit sockets shutdown umount final reboot poweroff kexec network network-online remote-fs"
 OWN = " ".join(
     [f"{name}.target" for name in TARGETS.split()]
-    + [f"systemd-{name}" for name in ("reboot.service", "poweroff.service", "journald.service", "journald.socket")]
+    + [
+        f"systemd-{name}"
+        for name in ("reboot.service", "poweroff.service", "kexec.service", "journald.service", "journald.socket")
+    ]
 )
 """The units of systemd itself that exist in the guest."""
 
@@ -54,4 +57,4 @@ def boot(units: Mapping[str, str], files: Mapping[str, str]) -> guest.Told:
     written = {f"{UNITS}/{name}": text for name, text in units.items()} | dict(files)
     lines = [f"cat >{shlex.quote(path.lstrip('/'))} <<'END'\n{text}\nEND" for path, text in written.items()]
     places = {"checkout": shlex.quote(str(CHECKOUT)), "units": UNITS, "systemd": SYSTEMD, "own": OWN}
-    return guest.boot(ROOT.format(files="\n".join(lines), **places), memory="512M")
+    return guest.boot(ROOT.format(files="\n".join(lines), **places), memory="512M", drivers="button evdev")

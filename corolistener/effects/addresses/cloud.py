@@ -53,6 +53,7 @@ class Addresses:
         self._watch = Watch(self._speaker, self._device, self._links.ours, self._conflicted, ask_ms)
         self._held: CloudAddress | None = None
         self._last: Link | None = None
+        self._failovers = 0
         self._known: set[Address] = set()
         """Where the configured address was at the last look."""
 
@@ -162,12 +163,14 @@ class Addresses:
         """Compare the current state with the last one. Events in between may have been lost (see `Links`)."""
         now, was = self._device(), self._last
         self._last = now
+        failed_over, self._failovers = self._links.failovers != self._failovers, self._links.failovers
         if self._held:
             self._look_after(self._held, now)
         if now and (was is None or was.index != now.index):
             self._observe(DeviceCame())
-        elif self._held and now and was != now and now.running:
-            # The cable is connected again, or a bridge took the MAC of a new port.
+        elif self._held and now and (was != now or failed_over) and now.running:
+            # The cable is connected again, a bridge took the MAC of a new port, or a bond uses another cable. The kernel does
+            # not announce the addresses of a bridge above a bond.
             self._announcer.begin(ip_address(self._held.ip))
         there, known = self._copies(), self._known
         self._known = there

@@ -24,6 +24,7 @@ GROUPS = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
 QUEUE_BYTES = 4 << 20
 UP_AND_RUNNING = 0x1 | 0x40
 ETHERNET = 1
+BONDING_FAILOVER = 3  # linux/if_link.h: IFLA_EVENT_BONDING_FAILOVER
 RETRY_S = 0.5
 
 
@@ -47,6 +48,8 @@ class Links:
         self._refreshing: asyncio.Task[None] | None = None
         self._lost = False
         self._requests = Requests()
+        self.failovers = 0
+        """How often a bond has changed its active port."""
 
     async def open(self) -> None:
         """Open the sockets and read the current state. Raises OSError or NetlinkError if netlink is not available."""
@@ -177,13 +180,14 @@ class Links:
             return []
 
     def _apply(self, message: Any) -> None:
-        event = message.get("event")
+        event = dict.get(message, "event")  # the message's own `get` prefers the attribute IFLA_EVENT
         if event in ("RTM_NEWLINK", "RTM_DELLINK"):
             if message["family"] != socket.AF_UNSPEC:
                 return  # AF_BRIDGE: the device became a bridge port or stopped being one; it still exists
             self._links.pop(message["index"], None)
             if event == "RTM_NEWLINK":
                 self._links[message["index"]] = _link(message)
+                self.failovers += message.get_attr("IFLA_EVENT") == BONDING_FAILOVER
         elif event == "RTM_DELADDR":
             self._addresses.pop(_address(message)[0], None)
         elif event == "RTM_NEWADDR":
