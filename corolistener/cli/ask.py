@@ -59,27 +59,29 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
     """
     from corolistener.coroconf import restart
 
-    before = _corosync_conf(config)
     answer = request(config, verb, args, render.Progress())
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
     if warning := render.narrow(answer):
         complain(warning)
-    after = _corosync_conf(config)
-    if before is not None and after is not None and (waiting := restart.changed(before, after)):
+    if (files := _last_change(config, answer["version"])) and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
     return answer
 
 
-def _corosync_conf(config: str | None) -> "Document | None":
-    """Return this node's corosync.conf; None if it cannot be read or parsed."""
+def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
+    """Return corosync.conf before and after the change to `version`; None if this node does not have both. The first is a kept
+    version, because the file itself may have been edited before it was pushed."""
     from corolistener.coroconf.tree import parse
     from corolistener.effects.confstore import Versions
 
     try:
-        path = settings.load(config).cluster.corosync_conf
-        return parse(Versions(path).read(), path)
+        versions = Versions(settings.load(config).cluster.corosync_conf)
+        earlier = [each.id.version for each in versions.earlier() if each.id.version < version]
+        if not earlier or versions.present().id.version < version:
+            return None
+        return parse(versions.kept(earlier[-1])), parse(versions.read())
     except ConfigError:
         return None
 

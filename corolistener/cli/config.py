@@ -5,6 +5,7 @@ import base64
 import contextlib
 import getpass
 import json
+import shlex
 import sys
 import time
 from pathlib import Path
@@ -120,8 +121,8 @@ def _complain_of(error: ConfigError) -> None:
 def _log(args: argparse.Namespace) -> int:
     from corolistener.effects.confstore import Versions
 
-    versions = _listed(Versions(ask.load(args.config).cluster.corosync_conf))
-    undone = _rolled_back(args)
+    here = Versions(ask.load(args.config).cluster.corosync_conf)
+    versions, undone = _listed(here), _rolled_back(args, here)
     if args.json:
         keys = ("version", "sha256", "path", "modified", "current", "rolled_back")
         rows = [(v.id.version, v.id.sha256, str(v.path), v.modified, v.current, undone.get(v.id.version)) for v in versions]
@@ -136,12 +137,16 @@ def _log(args: argparse.Namespace) -> int:
     return 0
 
 
-def _rolled_back(args: argparse.Namespace) -> dict[int, dict[str, Any]]:
-    """The last rollback, by the version that it undid. Nothing without a daemon: only a daemon knows it."""
+def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
+    """The rollbacks, by the versions that they undid. Only a daemon knows a rollback that is not done yet."""
+    found: dict[int, dict[str, Any]] = {
+        each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}
+        for each in versions.undone()
+    }
     with contextlib.suppress(CorolistenerError), ask.reader(args.config) as daemon:
         if told := daemon.status().get("rolled_back"):
-            return {told["version"]: told}
-    return {}
+            found[told["version"]] = told
+    return found
 
 
 def _pull(args: argparse.Namespace) -> int:
@@ -193,7 +198,8 @@ def _token_in(path: Path) -> str:
     except OSError as error:
         raise ConfigError(str(path), 0, error.strerror or str(error)) from None
     if look.st_mode & 0o077:
-        raise ConfigError(str(path), 0, f"others may read this token (mode {look.st_mode & 0o7777:04o}): chmod 0600 {path}")
+        mend = shlex.join(["chmod", "0600", str(path)])
+        raise ConfigError(str(path), 0, f"others may read this token (mode {look.st_mode & 0o7777:04o}): {mend}")
     return data.decode("ascii", "replace").strip()
 
 

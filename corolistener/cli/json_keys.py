@@ -279,7 +279,7 @@ OUTPUTS: dict[str, Output] = {
             "path": Key("string", "Where this version is."),
             "modified": Key("number", "When it was written, in seconds since 1970."),
             "current": Key("boolean", "Whether this is the file in use."),
-            "rolled_back": Key("object or null", "If this version was undone within the last day: the key of `status`."),
+            "rolled_back": Key("object or null", "If this version was undone: the key of `status`."),
             **{f"rolled_back.{name}": key for name, key in ROLLED_BACK.items()},
         },
     ),

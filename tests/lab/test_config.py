@@ -166,8 +166,8 @@ def test_push_of_what_corosync_takes_over_only_when_it_starts(make_cluster: Make
     """The change is in force for the daemons, but not for corosync: the command says so, and then `check`."""
     cluster = up(make_cluster)
     n2 = cluster.node(2)
-    netmtu = n2.corosync_conf.replace("totem {", "totem {\n\tnetmtu: 1400", 1)
-    told = n2.cli("config", "push", put(n2, netmtu)).stderr
+    n2.corosync_conf = n2.corosync_conf.replace("totem {", "totem {\n\tnetmtu: 1400", 1)
+    told = n2.cli("config", "push", CONF).stderr
     assert "corosync takes over totem.netmtu only when it starts: `systemctl restart corosync` on every node" in told
     assert "takes over totem.netmtu only when it starts" in n2.cli("check", check=False).stdout
     n2.stop_daemon()  # as `systemctl restart corosync` does: the node leaves gracefully
@@ -358,9 +358,9 @@ def test_an_edit_in_place_is_rolled_back_and_the_next_daemon_knows_it(make_clust
     wait_for(n2.path(KEPT.format("2.undone")).exists, "the rollback is on the disk")
     why = "undone, back to version 1: node 8 was lost"
     n2.stop_daemon()
+    assert why in n2.cli("config", "log").stdout
     n2.start_daemon()
     wait_for(lambda: why in n2.cli("status", check=False).stdout, "the next process reports it")
-    assert why in n2.cli("config", "log").stdout
 
 
 def test_a_node_leaves_cleanly_after_a_push(make_cluster: MakeCluster) -> None:
