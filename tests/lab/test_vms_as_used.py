@@ -12,6 +12,8 @@ from lab.stories import noted
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
+CALM = {"token": 3000, "coefficient": 0}
+"""A lease that ends on a busy machine would abort a migration."""
 NAMES = {"blank": "Büro 2 (O'Brien)", "long": "仮想機械" * 9}
 """By the names of their images and monitors."""
 
@@ -34,7 +36,7 @@ def define(node: Node, word: str, name: str) -> None:
 
 
 def test_odd_names_are_guarded_migrated_and_relocated() -> None:
-    with vms() as made:
+    with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         made.install_hooks()
         names = set(NAMES.values())
@@ -57,7 +59,7 @@ def test_odd_names_are_guarded_migrated_and_relocated() -> None:
 
 def test_a_vm_continues_from_a_snapshot_that_is_older_than_its_last_start() -> None:
     """The snapshot's memory has an old generation in its label. That is no reason to destroy the VM and boot it."""
-    with vms(nodes=1) as made:
+    with vms(nodes=1, timers=CALM) as made:
         n1 = made.node(1)
         made.start("web", n1)
         virsh = n1.hypervisor.virsh
