@@ -12,12 +12,16 @@ from corolistener.ids import Instant, NodeId
 @dataclass(frozen=True, slots=True)
 class Probation:
     """An administrator's configuration change. It is rolled back if a node or the quorum is lost before `until`. `added`: the
-    nodes that it added. Their loss is no reason, because they start and restart corosync then."""
+    nodes that it added. Their loss is no reason, because they start and restart corosync then.
+
+    `only_adds`: it changed nothing else. A rollback then brings no quorum back, because the added nodes count until they are
+    proven off. But their start can bring it back, so the change stays when the quorum is lost."""
 
     config: ConfigId
     base: ConfigId
     until: Instant
     added: frozenset[NodeId] = frozenset()
+    only_adds: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,7 @@ def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
 def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Roll back an operator's newest change: it may have cost the quorum. Without a master, every node does this alone."""
     changes = (s.changes.rollback, s.changes.probation, _in_reload(s, now))
-    recent = [each for each in changes if each is not None and now < each.until]
+    recent = [each for each in changes if each is not None and now < each.until and not each.only_adds]
     if fact.had and recent:
         newest = max(recent, key=lambda each: each.config.version)
         s.local_file.roll_back_alone(newest.base, s.group.present, s.out)
@@ -96,10 +96,11 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
         return
     _forget_failed_rollback(s)
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
+    only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
     s.out.note(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
-    s.changes.probation = Probation(message.config, message.base, until, added) if message.watched else None
+    s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
     s.changes.rollback = None
     s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)  # members first report which version their corosync runs with
     if message.asked_by == s.me:
