@@ -162,7 +162,7 @@ class Cluster:
         self.plug(station, number)
         return station
 
-    def add_hosts(self, count: int) -> list[Host]:
+    def add_hosts(self, count: int, layer: str = "") -> list[Host]:
         """Add Debian hosts with systemd (lab.host) and boot them at once. Their addresses count on from those of stations.
 
         Raise LabError if this machine cannot run them.
@@ -170,7 +170,7 @@ class Cluster:
         if reason := host.cannot():
             raise LabError(reason)
         first = FIRST_STATION + len(self.stations)
-        added = [Host(f"h{number}", self.directory / f"h{number}", self.plug, number) for number in range(first, first + count)]
+        added = [Host(f"h{n}", self.directory / f"h{n}", self.plug, n, layer) for n in range(first, first + count)]
         self.stations += added
         for each in added:
             each.install()

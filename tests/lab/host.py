@@ -13,9 +13,13 @@ corosync but without the project. Each host sees it through an overlay, so a new
 it writes survives a loss of power. A host is in namespaces like any other machine of the lab: its only network is the lab's
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
+`add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "pcs" (with Pacemaker), or
+"source" (libvirt, and what docs/install-by-hand.md needs). These also have the cluster's storage.
+
 A test uses systemctl, not the units of `Machine.start`.
 """
 
+import os
 import shlex
 import shutil
 import subprocess
@@ -27,12 +31,22 @@ from typing import Any, NamedTuple
 from lab.machine import CHECKOUT, LIMIT_S, Entered, Init, LabError, Machine, poll
 from lab.texts import NETWORK, plain_conf
 
-ROOT = CHECKOUT / ".host/root"
+RELEASE = os.environ.get("LAB_RELEASE", "")
+"""Another release of Debian than this machine's, such as "trixie". scripts/setup must have run with the same variable."""
+ROOT = CHECKOUT / (f".host.{RELEASE}" if RELEASE else ".host") / "root"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 FORBIDDEN = ("sys_module", "sys_time", "sys_rawio", "mknod", "syslog", "audit_control", "audit_read", "mac_admin", "wake_alarm")
 """Capabilities that reach this machine's clock, kernel and disks, and not only the namespaces."""
 CONFINED = ["setpriv", "--bounding-set", ",".join(f"-{each}" for each in FORBIDDEN), "--"]
 """Starts a program without them. Every process on a host must be started by this, or by a process that was."""
+
+LIBVIRT = {
+    "libvirt/libvirtd.conf": 'host_uuid_source = "machine-id"\n',
+    "libvirt/qemu.conf": "namespaces = []\ncgroup_controllers = []\nremember_owner = 0\ndynamic_ownership = 0\n",
+    "tmpfiles.d/lab.conf": "d /run/vm 1777\n",
+}
+"""Files in /etc that differ from Debian's: all hosts have the same firmware, may make no devices, and share a directory that
+libvirt takes for a local one. /run/vm is for the witness of VMs."""
 
 # Arguments: directory, host name, name of the cgroup, root file system. The machine's systemd needs a cgroup 2 tree of its own.
 BOOT = """
@@ -44,6 +58,7 @@ mkdir "root/$3"; echo 0 >"root/$3/cgroup.procs"
 umount root
 mount -t overlay -o "lowerdir=$4,upperdir=disk,workdir=work" host root
 cd root
+[ ! -e ../shared ] || { mkdir -p var/lib/shared; mount --bind ../shared var/lib/shared; }
 mount -t proc proc proc
 mount --bind proc/sys proc/sys
 mount --bind proc/sys/net proc/sys/net
@@ -52,6 +67,10 @@ mount -o remount,bind,ro proc/sys
 [ ! -e proc/sysrq-trigger ] || mount --bind /dev/null proc/sysrq-trigger
 mount -t sysfs -o ro sysfs sys
 unshare --cgroup mount -t cgroup2 cgroup2 sys/fs/cgroup
+# libvirt uses machined only if the cgroup has a controller. Name one that neither libvirt nor systemd uses.
+if ! grep -q . sys/fs/cgroup/cgroup.controllers; then
+    echo hugetlb >../controllers; mount --bind ../controllers sys/fs/cgroup/cgroup.controllers
+fi
 mount -t tmpfs -o mode=755 dev dev
 for each in null zero full random urandom tty; do : >dev/$each; mount --bind /dev/$each dev/$each; done
 mkdir dev/pts dev/shm
@@ -111,9 +130,11 @@ class Host(Machine):
     Its addresses on vmbr0 end in `number`.
     """
 
-    def __init__(self, name: str, directory: Path, plug: Callable[[Machine, int], None], number: int) -> None:
+    def __init__(self, name: str, directory: Path, plug: Callable[[Machine, int], None], number: int, layer: str = "") -> None:
         super().__init__(name, directory)
         self._plug, self.number = plug, number
+        self._layer = layer
+        self._lower = f"{ROOT.with_name(layer)}/files:{ROOT}" if layer else str(ROOT)
         self._cgroup = f"{directory.parent.name}-{name}"
 
     def install(self) -> None:
@@ -125,8 +146,14 @@ class Host(Machine):
             "hosts": f"127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {self.name}\n",
             "machine-id": f"{uuid.uuid4().hex}\n",
         }
-        self.path("/etc").mkdir()
+        if self._layer:
+            storage = self.directory.with_name("shared")
+            storage.mkdir(exist_ok=True)
+            (self.directory / "shared").symlink_to(storage)
+        if self._layer in ("vms", "source"):
+            files |= LIBVIRT
         for name, text in files.items():
+            self.path(f"/etc/{name}").parent.mkdir(parents=True, exist_ok=True)
             self.path(f"/etc/{name}").write_text(text)
 
     def path(self, inside: str | Path) -> Path:
@@ -155,7 +182,7 @@ class Host(Machine):
         self.init.reap()  # after `systemctl poweroff`
         self._remove_cgroup()
         (self.directory / "boot_id").write_text(f"{uuid.uuid4()}\n")
-        self.init = Init().boot(BOOT, str(self.directory), self.name, self._cgroup, str(ROOT), hold=SYSTEMD)
+        self.init = Init().boot(BOOT, str(self.directory), self.name, self._cgroup, self._lower, hold=SYSTEMD)
 
     def await_up(self) -> None:
         """Connect the host to the network and let systemd boot it. Return when all units are started, or have failed."""
