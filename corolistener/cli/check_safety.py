@@ -100,7 +100,8 @@ def _migration(settings: Settings) -> Iterator[Said]:
     missing = [name for name in CERTIFICATES if not Path(directory, name).is_file()]
     if missing:
         text = f"{', '.join(missing)} missing: live migrations will be refused, because memory must be encrypted (migrate_tls)"
-        yield WARNING, "migration", f"{text}; make certificates, or write migrate_tls = false in [vms]", directory
+        mend = "make certificates (`corolistener config keygen --tls`), or write migrate_tls = false in [vms]"
+        yield WARNING, "migration", f"{text}; {mend}", directory
     else:
         yield OK, "migration", f"the certificates of QEMU are in {directory}", ""
 

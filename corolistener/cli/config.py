@@ -1,4 +1,4 @@
-"""Show, compare, pull, push or revert corosync.conf; make the shared key."""
+"""Show, compare, pull, push or revert corosync.conf; make or rotate the shared key."""
 
 import argparse
 import base64
@@ -49,7 +49,10 @@ def arguments(parser: Parser) -> None:
     revert = verbs.add_parser("revert", help="a kept version again, with a new version number, on every node")
     revert.add_argument("version", metavar="VERSION", type=_version)
     keygen = verbs.add_parser("keygen", help="make the key that nodes recognise each other by in `config pull`")
-    keygen.add_argument("--force", action="store_true", help="replace the present key")
+    how = keygen.add_mutually_exclusive_group()
+    how.add_argument("--force", action="store_true", help="replace the present key, on this node only")
+    how.add_argument("--rotate", action="store_true", help="give all nodes a new key and new certificates while they run")
+    how.add_argument("--tls", action="store_true", help="make this node's certificates for live migration from the present key")
 
 
 def _version(text: str) -> int:
@@ -222,8 +225,17 @@ def _change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -
 
 
 def _keygen(args: argparse.Namespace) -> int:
+    from corolistener.cli import founding, rotate, tls
     from corolistener.effects.keys import keygen
 
+    if args.rotate:
+        return rotate.run(args)
+    if args.tls:
+        found = ask.load(args.config)
+        if not tls.needed(found):
+            raise RequestRefused("no-vms", "these settings migrate no VM with TLS: set [vms] uri first")
+        tls.provide(found, founding.key_paths(found), founding.corosync_conf(args))
+        return 0
     path = ask.load(args.config).cluster.key_file
     keygen(Path(path), args.force)
     print(f"wrote {path}: copy it to every node, readable by root alone, and restart corolistener there")

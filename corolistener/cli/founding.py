@@ -4,12 +4,14 @@ attempt, and wait for the result."""
 import argparse
 import json
 import re
+import subprocess
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli import ask, hooks, ports, render, waiting
+from corolistener.cli import ask, check, hooks, ports, render, tls, waiting
+from corolistener.cli.findings import ERROR, WARNING
 from corolistener.cli.verbs import Parser, complain
 from corolistener.cli.waiting import Seen
 from corolistener.client import ClientError
@@ -18,7 +20,7 @@ from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.settings import PATH, Settings, shipped
-from corolistener.effects import corosync_check, files, keys, units
+from corolistener.effects import certificates, corosync_check, files, keys, units
 from corolistener.effects.confstore import Versions
 from corolistener.effects.undo import restorer
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
@@ -34,6 +36,7 @@ PACKAGED = "/usr/lib"
 """The Debian package installs them here. A copy in /etc would hide the files of later versions."""
 UNTOUCHED = "corosync goes on running"
 HINT = "`corolistener status` and `corolistener check` say more"
+VERSION_S = 30.0
 JOINING = 16
 """For how many nodes a printed token is good."""
 
@@ -129,7 +132,10 @@ def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
 
 def corosync_version() -> str:
     """The version of the installed corosync. Raises RequestRefused if it is missing or too old."""
-    version = corosync_check.version()
+    try:
+        version = corosync_check.version(VERSION_S)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
     if version is None:
         raise RequestRefused("no-corosync", "corosync is not installed: apt-get install corosync")
     shown = ".".join(map(str, version))
@@ -153,9 +159,17 @@ def terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
+def vms_plan() -> list[str]:
+    """What `carry_out` does only on a machine that has VMs to manage, one line each."""
+    return [
+        f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
+        f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
+    ]
+
+
 def start_plan(vms: bool, corosync: bool = True) -> list[str]:
     """What `carry_out` does after its steps, one line each. `vms`: this machine has VMs to manage."""
-    lines = [f"install libvirt's hook in {hooks.DIRECTORY}"] if vms else []
+    lines = vms_plan() if vms else []
     if not units.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
@@ -173,21 +187,23 @@ def unpackaged() -> dict[Path, Path]:
 
 
 def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: Iterable[Path], corosync: bool = True) -> None:
-    """Do the steps, which write the files `replaced`. Then install units and hook, and restart corosync and the daemon; without
-    `corosync` only the daemon.
+    """Do the steps, which write the files `replaced`. Then install hook, certificates and units, and restart corosync and the
+    daemon; without `corosync` only the daemon.
 
     If anything fails, everything is restored, and the error is raised again.
     """
     which = units.UNITS if corosync else units.DAEMON
     shipped_files = unpackaged() if units.systemd() else {}
     own = [Path(hooks.DIRECTORY, hooks.PLACE), *shipped_files]
-    restorers, before = [restorer(path) for path in (*replaced, *own)], None
+    own += [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
+    restorers, before, opened = [restorer(path) for path in (*replaced, *own)], None, False
     try:
         steps()
         found = settings(args)
         if corosync:
-            ports.refuse_taken(found, _document(args))
+            ports.refuse_taken(found, corosync_conf(args))
         new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
+        opened = tls.provide(found, key_paths(found), corosync_conf(args))
         if units.systemd():
             for line in units.install(shipped_files):
                 print(line)
@@ -197,6 +213,8 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
     except BaseException:
         if before is not None:
             units.withdraw(before, which)
+        if opened:
+            certificates.stop_listening()
         for restore in restorers:
             restore()
         if before is not None:
@@ -204,7 +222,7 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         complain("it failed half-way, and this machine is as it was before")
         raise
     if units.systemd() and found.vms.uri is not None:
-        _after_vms(new_hook)
+        _after_vms(new_hook and not opened)
 
 
 def _restart(conf: Path, which: Sequence[str]) -> None:
@@ -224,25 +242,34 @@ def _after_vms(new_hook: bool) -> None:
         print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")
 
 
-def wait(args: argparse.Namespace, cluster: str, me: int, others: bool) -> int:
-    """Wait until node `me` takes part in the cluster; with `others`, also until another member is there. Returns the exit
-    status."""
+def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
+    """Wait until node `me` takes part in the cluster; with `others`, also until another member is there. Then show what
+    `check` finds. Returns the exit status. `hopeless` returns why waiting is useless, or nothing."""
 
     def judge(status: dict[str, Any]) -> Seen:
         seen = judged(status, cluster, me, others)
-        return seen if seen.status is not None else Seen(seen.line + _silent_ring(args))
+        if seen.status is not None:
+            return seen
+        if not status["quorate"] and (why := hopeless()):
+            return Seen(why, 1)
+        return Seen(seen.line + _silent_ring(args))
 
-    return until(args, judge, HINT)
+    if status := until(args, judge, HINT):
+        return status
+    # They do not change the exit status: the node runs, and some of them end when the other nodes have joined.
+    wrong = [f"  {each}" for each in check.findings(args.config) if each.level in (WARNING, ERROR)]
+    print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
+    return 0
 
 
 def _silent_ring(args: argparse.Namespace) -> str:
     """Which ports of the ring do not answer, in words that follow a state; "" if there is none."""
-    document = _document(args)
+    document = corosync_conf(args)
     silent = ports.silent_ring(document, read_facts(document)).values()
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
 
 
-def _document(args: argparse.Namespace) -> Document:
+def corosync_conf(args: argparse.Namespace) -> Document:
     """This machine's corosync.conf. Raises ConfigError."""
     conf = settings(args).cluster.corosync_conf
     return parse(Versions(conf).read(), conf)
@@ -271,7 +298,7 @@ def _by_hand(first: str) -> str:
 def tell_join(args: argparse.Namespace) -> None:
     """Print the command for the other nodes, and a new token. Raises ClientError, RequestRefused."""
     answer = ask.request(args.config, "join-token", {"adds": JOINING})
-    open_ports = ports.table(settings(args), _document(args))
+    open_ports = ports.table(settings(args), corosync_conf(args))
     print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
     print("On each other node, as root:")
     print(f"  {render.join_command(answer['from'])}")

@@ -194,7 +194,8 @@ def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
 
 
 def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, new_settings: bool, found: Settings) -> Sequence[str]:
-    path, shown = founding.settings_file(args), ", ".join(f"{key} {value}" for (_, key), value in wanted.settings.items())
+    values = {key: " and ".join(value) if isinstance(value, list) else value for (_, key), value in wanted.settings.items()}
+    path, shown = founding.settings_file(args), ", ".join(f"{key} {value or 'none'}" for key, value in values.items())
     before = " (the present one, of the distribution, is kept beside it)" if conf.exists() else ""
     return [
         f"write {path}: {shown or 'defaults'}" if new_settings else f"keep {path}",

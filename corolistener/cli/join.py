@@ -2,15 +2,16 @@
 
 import argparse
 import socket
+from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli import config, founding, import_, render
+from corolistener.cli import config, founding, import_, ports, render
 from corolistener.cli.verbs import Parser, complain
 from corolistener.coroconf.facts import Facts
 from corolistener.daemon.settings import Settings
 from corolistener.effects import units
 from corolistener.effects.names import address_of, resolved
-from corolistener.effects.pull import CLOSED, Newcomer, Pull, Pulled, PullResult, ask_removal, pull
+from corolistener.effects.pull import CLOSED, Newcomer, Pull, Pulled, PullResult, ask_removal, compare, pull
 from corolistener.effects.pull_server import ADMIT_S
 from corolistener.effects.whoami import node_here, own_addresses
 from corolistener.errors import CorolistenerError, RequestRefused
@@ -44,7 +45,8 @@ def run(args: argparse.Namespace) -> int:
     plan = [
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
         f"write {conf}, {founding.settings_file(args)} and the key; earlier files are kept beside them",
-        *founding.start_plan(found.vms.uri is not None),
+        *(f"if the cluster manages VMs: {line}" for line in founding.vms_plan()),
+        *founding.start_plan(vms=False),
     ]
     if not founding.confirmed(args, plan):
         return 0 if args.dry_run else 1
@@ -134,7 +136,18 @@ def _all(names: set[str]) -> frozenset[object]:
 def _wait(args: argparse.Namespace, facts: Facts) -> int:
     me = node_here(facts.nodes)
     assert me is not None, "the file was installed for this node"
-    return founding.wait(args, facts.cluster_name, me, others=True)
+    return founding.wait(args, facts.cluster_name, me, others=True, hopeless=lambda: _dropped(args, facts, me))
+
+
+def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
+    """What to do if the member's nodelist no longer has this machine; "" if it has, or if the member does not answer."""
+    found, node = founding.settings(args), facts.node(me)
+    wanted = Pull(Path(found.cluster.corosync_conf), founding.key_paths(found), found.cluster.pull_port, args.source)
+    asked = compare(replace(wanted, timeout_s=ports.PATIENCE_S))
+    if node is None or asked.chosen is None or asked.answers[0].here is not None:
+        return ""
+    mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"
+    return f"node {me} is no longer in the cluster's nodelist, perhaps because another node was lost while it joined: {mend}"
 
 
 def _ring(text: str) -> tuple[str, ...]:

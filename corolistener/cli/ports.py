@@ -3,13 +3,17 @@
 import contextlib
 import socket
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from corolistener.cli import tls
 from corolistener.cli.findings import OK, WARNING, Finding, Found
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.daemon.settings import Settings
+from corolistener.effects import certificates
+from corolistener.effects.detached import started
 from corolistener.effects.names import address_of
 from corolistener.effects.reach import Reached, reach, silent_links, taken
 from corolistener.effects.whoami import node_here
@@ -99,23 +103,33 @@ def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], st
 
 
 def look(found: Found) -> Iterator[Finding]:
-    """Check that the ports of the other nodes answer."""
+    """Check that the ports of the other nodes answer, and that their libvirt and this node's accept each other."""
     if found.facts is None or found.document is None:
         return
     here = node_here(found.facts.nodes)
     others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
     ports = table(found.settings, found.document)
     tcp = [port for port in ports if port.protocol == "TCP"]
+    with_tls = others if certificates.LIBVIRT in tls.needed(found.settings) else []
+    handshakes = [started(partial(_handshake, node, migration(found.settings)[0])) for node in with_tls]
     answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)
     silent = silent_ring(found.document, found.facts)
     wrong = list[str]()
     for node in others:
         links = [text for (number, _), text in silent.items() if number == node.nodeid]
         wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
+    wrong += [text for each in handshakes if (text := each.result())]
     yield from (Finding(WARNING, "ports", text) for text in wrong)
     if others and not wrong:  # only knet reports whether the ring's ports answer
         asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
         yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
+
+
+def _handshake(node: NodeFacts, port: Port) -> str:
+    """The warning if TLS to a node's libvirt fails; "" if it does not."""
+    why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
+    mend = "`corolistener config keygen --tls` on both nodes makes certificates that fit"
+    return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
 
 
 def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:

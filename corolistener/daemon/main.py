@@ -33,8 +33,9 @@ from corolistener.daemon.shutdown import Shutdown
 from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
-from corolistener.effects.keys import AUTHKEY, load_keys
+from corolistener.effects.keys import AUTHKEY
 from corolistener.effects.pull_server import PullServer
+from corolistener.effects.rotation import Keyring
 from corolistener.effects.store import sharing
 from corolistener.effects.watchdog import Device
 from corolistener.effects.watchdog_device import DeviceFile
@@ -252,7 +253,7 @@ async def _feed(notifier: Notifier, node: Node) -> None:
 def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     """Return the server that answers `config pull`, which does not listen yet; None without a key."""
     try:
-        keys = load_keys((Path(settings.cluster.key_file), AUTHKEY))
+        keyring = Keyring((Path(settings.cluster.key_file), AUTHKEY), Path(settings.cluster.corosync_conf), node.config.me)
     except ConfigError as error:
         node.log.say("config-pull-unavailable", why=error)
         return None
@@ -260,7 +261,7 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     own = lambda: Path(settings.path).read_bytes() if settings.path else b""  # noqa: E731
     place = settings.events()
     events = partial(sharing.answer, place.local) if place is not None else lambda wanted: b""
-    return PullServer(node.config.me, keys, read, own, linked_nodes, events)
+    return PullServer(node.config.me, keyring.keys, read, own, linked_nodes, events, keyring)
 
 
 async def _listen(server: PullServer, settings: Settings, node: Node) -> None:

@@ -28,13 +28,13 @@ def program() -> str | None:
     return shutil.which("corosync", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
-def version() -> tuple[int, int, int] | None:
+def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
     """Return the version of the installed corosync, None if it is not installed or does not say it. Blocks. Raises OSError, and
-    subprocess.TimeoutExpired after LIMIT_S."""
+    subprocess.TimeoutExpired after `limit_s`."""
     path = program()
     if path is None:
         return None
-    said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=LIMIT_S, check=False).stdout
+    said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=limit_s, check=False).stdout
     numbers = VERSION.search(said)
     return None if numbers is None else (int(numbers[1]), int(numbers[2]), int(numbers[3]))
 

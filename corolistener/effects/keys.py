@@ -3,13 +3,15 @@
 It is corolistener's own key (`corolistener config keygen`) if there is one, otherwise corosync's authkey. The authkey is
 already the same on every node if corosync encrypts. Both are raw bytes. A key that others may read or replace is refused. All
 functions block.
+
+During a rotation (effects/rotation), the new key is also in FILE.next, and the replaced one in FILE.previous. All are valid.
 """
 
 import contextlib
 import os
 import secrets
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from corolistener.effects import files, trust
@@ -29,7 +31,7 @@ MODES = {"key": 0o600, "authkey": 0o400}
 
 def load_keys(paths: Sequence[Path] = KEY_PATHS) -> tuple[Key, ...]:
     """All keys that exist, the one to use first. Raises ConfigError if there is none, or if one is too open or invalid."""
-    found = tuple(Key(_role(path), key) for path in paths if (key := _loaded(path)) is not None)
+    found = tuple(Key(role(path), key) for path in paths if (key := _loaded(path)) is not None)
     if not found:
         others = "".join(f", nor {path}" for path in paths[1:])
         why = f"there is no shared key{others}: make one with `corolistener config keygen` and copy it to every node"
@@ -49,9 +51,11 @@ def keygen(path: Path = OWN_KEY, force: bool = False) -> None:
     """
     try:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        _put(path, secrets.token_bytes(KEY_BYTES[_role(path)]), MODES[_role(path)], replace=force)
+        _put(path, secrets.token_bytes(KEY_BYTES[role(path)]), MODES[role(path)], replace=force)
     except FileExistsError:
-        raise RequestRefused("exists", f"{path}: there is a key already; --force replaces it") from None
+        raise RequestRefused(
+            "exists", f"{path}: there is a key already; --rotate replaces it on all nodes, --force only here"
+        ) from None
     except OSError as error:
         raise EffectError("keygen", files.words(error, path)) from None
 
@@ -61,12 +65,76 @@ def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tupl
 
     Returns the paths written. Raises EffectError.
     """
-    places = {_role(path): path for path in paths}
+    places = {role(path): path for path in paths}
     wanted = [(places[key.name], key) for key in keys if key.name in places]
-    try:
+    for path, _ in wanted:
+        retire(path)  # this machine may have been removed from a cluster during a rotation
+    with _changing(paths[0]):
         return tuple(path for path, key in wanted if _installed(path, key))
+
+
+def next_of(path: Path) -> Path:
+    """The file of the key that a rotation brings."""
+    return path.with_name(f"{path.name}.next")
+
+
+def _previous_of(path: Path) -> Path:
+    return path.with_name(f"{path.name}.previous")
+
+
+def offered(path: Path) -> bytes | None:
+    """The new key of an unfinished rotation, or None. Raises ConfigError."""
+    return _loaded(next_of(path))
+
+
+def rotating(paths: Sequence[Path]) -> bool:
+    """Whether a rotation is not finished on this node."""
+    return any(next_of(path).exists() for path in paths)
+
+
+def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
+    """The key to use, and after it the other one that is valid during a rotation. Raises ConfigError."""
+    used = load_key(paths)
+    path = next(each for each in paths if each.exists())
+    others = (offered(path), _loaded(_previous_of(path))) if rotating([path]) else ()
+    return (used, *(each for each in others if each is not None and each != used))
+
+
+def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
+    """A new key for each one that exists: that of an unfinished rotation, or a random one. Raises ConfigError."""
+    load_keys(paths)
+    present = [path for path in paths if path.exists()]
+    return tuple(Key(role(path), offered(path) or secrets.token_bytes(KEY_BYTES[role(path)])) for path in present)
+
+
+def offer(path: Path, key: Key) -> None:
+    """Make a new key valid beside the key at `path`. Raises EffectError."""
+    with _changing(path):
+        _put(next_of(path), key.secret, MODES[key.name], replace=True)
+
+
+def switch(path: Path, key: Key) -> None:
+    """Use the offered key. The old one stays valid. Raises ConfigError, EffectError."""
+    if (old := load_key([path])) != key.secret:
+        with _changing(path):
+            _put(_previous_of(path), old, MODES[key.name], replace=True)
+            _put(path, key.secret, MODES[key.name], replace=True)
+
+
+def retire(path: Path) -> None:
+    """End a rotation: only the key at `path` stays. Raises EffectError."""
+    with _changing(path), contextlib.suppress(FileNotFoundError):
+        _previous_of(path).unlink(missing_ok=True)
+        next_of(path).unlink(missing_ok=True)
+        files.sync_directory(path.parent)
+
+
+@contextlib.contextmanager
+def _changing(path: Path) -> Iterator[None]:
+    try:
+        yield
     except OSError as error:
-        raise EffectError("key", files.words(error, paths[0])) from None
+        raise EffectError("key", files.words(error, path)) from None
 
 
 def _installed(path: Path, key: Key) -> bool:
@@ -87,7 +155,7 @@ def _put(path: Path, key: bytes, mode: int, replace: bool) -> None:
     files.put(path, key, files.Owner(mode), temporary, replace)
 
 
-def _role(path: Path) -> str:
+def role(path: Path) -> str:
     """The purpose of a key by its file name: "authkey" is corosync's own, any other name is ours."""
     return "authkey" if path.name == "authkey" else "key"
 

@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -37,6 +38,8 @@ from corolistener.wire import pull as wire
 
 TIMEOUT_S = 5.0
 """The longest delay of a node's start if no node answers."""
+DEAD_MS = 10_000
+"""After this time without a packet from a node that has taken the question, the connection counts as closed."""
 CLOSED = "the connection was closed"
 """The reason if a node has taken the question, and gave no answer. It may have added or removed a node."""
 
@@ -75,6 +78,7 @@ class Pull:
     `source`, and write it to this path. An earlier file is kept as `.old`. `newcomer`: with a token, ask the member to add this
     machine to the nodelist; `ring` may be empty for the address from which the question comes. `events`: also fetch these
     events of each node's store (effects/store/sharing). `leaver`: ask it to remove this node, which has left the ring.
+    `rotation`: ask it to do this step of a key rotation.
     """
 
     conf: Path
@@ -89,6 +93,7 @@ class Pull:
     newcomer: Newcomer | None = None
     events: bytes = b""
     leaver: NodeId | None = None
+    rotation: wire.Rotation | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +153,7 @@ class Asker:
     newcomer: Newcomer | None = None
     events: bytes = b""
     leaver: NodeId | None = None
+    rotation: wire.Rotation | None = None
 
 
 def pull(wanted: Pull) -> PullResult:
@@ -208,6 +214,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
         wanted.newcomer,
         wanted.events,
         wanted.leaver,
+        wanted.rotation,
     )
     answers, failures = asyncio.run(_ask_all(lambda: _addresses(wanted, local), asker, wanted.timeout_s))
     result = Pulled.UNANSWERED if failures else Pulled.CURRENT
@@ -290,11 +297,12 @@ async def _exchange(address: str, asker: Asker) -> Answered:
         greeting = wire.read_greeting(await receive(reader, wire.GREETING_MOST))
         newcomer = asker.newcomer.named(writer.get_extra_info("sockname")[0]) if asker.newcomer is not None else None
         question = wire.question(
-            *(asker.secret, greeting, asker.cluster, asker.token_id, asker.settings, newcomer, asker.events, asker.leaver or 0)
+            *(asker.secret, greeting, asker.cluster, asker.token_id, asker.settings, newcomer, asker.events, asker.leaver or 0),
+            asker.rotation,
         )
         asked = time.time()
         writer.write(wire.frame(question))
-        reply, answered = wire.read_reply(await receive(reader, wire.ANSWER_MOST)), time.time()
+        reply, answered = await _reply(reader, writer), time.time()
     finally:
         writer.transport.abort()
     if isinstance(reply, wire.Refusal):
@@ -307,6 +315,18 @@ async def _exchange(address: str, asker: Asker) -> Answered:
     ahead_s = _ahead(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
     which, hears = cluster_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
     return Answered(address, NodeId(file.node), which, file.text, here, keys, ahead_s, settings, hears, events)
+
+
+async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> wire.Answer | wire.Refusal:
+    """Wait for the reply. A node may need a minute for it, so TCP must find out if it has died. Raises PeerError, EOFError."""
+    line = writer.get_extra_info("socket")
+    try:
+        line.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in ((socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_USER_TIMEOUT, DEAD_MS)):
+            line.setsockopt(socket.IPPROTO_TCP, option, value)
+        return wire.read_reply(await receive(reader, wire.ANSWER_MOST))
+    except OSError:
+        raise EOFError from None
 
 
 def _ahead(theirs: float, asked: float, answered: float) -> float:

@@ -18,7 +18,8 @@ from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects.detached import detached
 from corolistener.effects.names import Address, resolved
 from corolistener.effects.pull import printable, receive
-from corolistener.errors import CorolistenerError, EffectError, PeerError, RequestRefused
+from corolistener.effects.rotation import AGAIN, Keyring
+from corolistener.errors import ConfigError, CorolistenerError, EffectError, PeerError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 
@@ -73,6 +74,10 @@ class Tokens:
         del self._valid[token_id]
         return None
 
+    def revoke(self) -> None:
+        """Make all tokens invalid."""
+        self._valid.clear()
+
     def spend(self, token_id: bytes) -> bool:
         """Use a token for one node. Returns False if other connections have already used it up."""
         token = self._valid.pop(token_id, None)
@@ -102,6 +107,8 @@ class PullServer:
     corosync hears. `events` returns the events that a client asked for (effects/store/sharing).
 
     All four are called in a thread, so they may block. They may raise CorolistenerError or OSError.
+
+    With a `keyring`, the keys can be rotated: then it says which keys are valid.
     """
 
     def __init__(
@@ -112,6 +119,7 @@ class PullServer:
         settings: Callable[[], bytes] = bytes,
         hears: Callable[[], tuple[NodeId, ...]] = tuple,
         events: Callable[[bytes], bytes] = lambda wanted: b"",
+        keyring: Keyring | None = None,
     ) -> None:
         self.tokens = Tokens()
         self.admit: Callable[[wire.Newcomer, bool], Awaitable[None]] | None = None
@@ -121,7 +129,7 @@ class PullServer:
         RequestRefused."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
-        self._events = events
+        self._events, self._keyring = events, keyring
         self._servers: list[asyncio.Server] = []
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
 
@@ -199,12 +207,12 @@ class PullServer:
 
     async def _answer(self, greeting: wire.Greeting, question: wire.Question, limit: asyncio.Timeout) -> wire.Answer:
         """The answer to an authorized question. Raises Refused for any other question."""
-        token = self.tokens.find(question.token_id) if question.token_id else None
-        if question.token_id and token is None:
-            raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")
-        secret = token.secret if token is not None else self._keys[0].secret
-        if not wire.authentic(question, secret, greeting):
-            raise Refused("other-key", "the question was not made with this node's key")
+        secret, token = self._authorized(greeting, question)
+        joins = token is not None and not question.leaver
+        if joins and self._keyring is not None and self._keyring.rotating:
+            raise Refused("rotation", f"the cluster is getting a new key: let {AGAIN} finish, then take a new token")
+        if (rotation := wire.rotation_in(question, secret, greeting)) is not None:
+            await _changed(self._rotate(rotation, token), limit)
         newcomer = wire.newcomer_in(question)
         if token is not None and newcomer is not None and self.admit is not None:
             await _changed(self.admit(newcomer, token.adds), limit)
@@ -213,7 +221,6 @@ class PullServer:
         file = await detached(self._file)
         if question.cluster and question.cluster != file.cluster:
             raise Refused("other-cluster", "this node is of another cluster")
-        joins = token is not None and not question.leaver
         if joins and not self.tokens.spend(question.token_id):
             raise Refused("bad-token", "this token was used a moment ago")
         self.counts.answered += 1
@@ -222,6 +229,27 @@ class PullServer:
         settings = partial(_or_nothing, self._settings) if question.settings else bytes
         events = partial(_or_nothing, partial(self._events, question.events)) if question.events else bytes
         return await detached(lambda: wire.answer(secret, greeting, question, file, keys, settings(), events()))
+
+    def _authorized(self, greeting: wire.Greeting, question: wire.Question) -> tuple[bytes, Token | None]:
+        """The secret with which the question was made, and its token if it is one. Raises Refused."""
+        token = self.tokens.find(question.token_id) if question.token_id else None
+        if question.token_id and token is None:
+            raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")
+        valid = self._keyring.valid if self._keyring is not None else (self._keys[0].secret,)
+        for secret in (token.secret,) if token is not None else valid:
+            if wire.authentic(question, secret, greeting):
+                return secret, token
+        raise Refused("other-key", "the question was not made with this node's key")
+
+    async def _rotate(self, rotation: wire.Rotation, token: Token | None) -> None:
+        if self._keyring is None or token is not None:
+            raise Refused("rotation", "only a node of the cluster may rotate its key")
+        try:
+            await detached(partial(self._keyring.take, rotation))
+        finally:
+            self._keys = self._keyring.keys
+        if rotation.step is wire.Step.RETIRE:
+            self.tokens.revoke()  # an earlier token would give the new key away
 
     def _file(self) -> wire.File:
         try:
@@ -239,12 +267,14 @@ class PullServer:
 
 
 async def _changed(change: Awaitable[None], limit: asyncio.Timeout) -> None:
-    """Wait for a change of the nodelist. Raises Refused."""
+    """Wait for a change of the nodelist or of the keys. Raises Refused."""
     limit.reschedule(asyncio.get_running_loop().time() + ADMIT_S)
     try:
         await change
     except RequestRefused as refused:
         raise Refused(refused.code, refused.why) from None
+    except (ConfigError, EffectError) as error:
+        raise Refused("failed", str(error)) from None
 
 
 def _or_nothing(read: Callable[[], bytes]) -> bytes:

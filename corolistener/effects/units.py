@@ -58,6 +58,24 @@ def restart_running(*units: str) -> None:
         _run("try-restart", unit)
 
 
+def add_socket(service: str, socket: str) -> None:
+    """Enable another socket of a service, and restart the service with it. Raises EffectError; then it is removed again."""
+    # A socket does not start while its service runs, and any client starts a stopped service. So one job must start both.
+    _must("enable", "--no-reload", socket)
+    try:
+        _must("add-wants", service, socket)
+        _must("restart", service)
+    except EffectError:
+        remove_socket(service, socket)
+        raise
+
+
+def remove_socket(service: str, socket: str) -> None:
+    """Undo `add_socket`. Raises EffectError."""
+    _run("disable", "--now", socket)
+    restart_running(service)
+
+
 class Before(NamedTuple):
     """The units that started at boot and that ran, before a command changed that."""
 
@@ -90,8 +108,9 @@ def restart(which: Sequence[str] = UNITS, only_start: bool = False) -> None:
     """Enable the units, and restart them, or start those that do not run. Returns when they run. Raises EffectError."""
     _must("daemon-reload")
     _must("enable", *which)
-    for unit in which:  # one by one, so that the error names the unit
-        _must("start" if only_start else "restart", unit)
+    # One by one, so that the error names the unit. A restart of corosync restarts the daemon too (PartOf=).
+    for unit in which:
+        _must("start" if only_start or unit != which[0] else "restart", unit)
 
 
 def leave() -> None:

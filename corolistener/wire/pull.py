@@ -3,14 +3,14 @@
 One TCP connection carries one question. S is the daemon that is asked, C is the client:
 
     S -> C   Greeting  server nonce
-    C -> S   Question  client nonce, cluster, token id, mac, settings?, newcomer?, events?, leaver?
+    C -> S   Question  client nonce, cluster, token id, mac, settings?, newcomer?, events?, leaver?, rotation?
     S -> C   Answer    file (node, cluster, version, text), keys, mac, settings, events      or   Refusal  code, why
 
 A frame is a 4-byte length (network order) and a msgpack array whose first element names its type. Both sides know a secret: the
 cluster's key (the token id is empty), or a join token, which the token id identifies. One key per purpose is derived from the
 secret. The secret itself signs none of our messages, because corosync may use it for its own purposes:
 
-    question mac = HMAC-SHA256(question key; server nonce, client nonce, cluster, token id, and newcomer or leaver if given)
+    question mac = HMAC-SHA256(question key; server nonce, client nonce, cluster, token id, and newcomer, leaver or rotation)
     answer mac   = HMAC-SHA256(answer key;   the first four, question mac, file, keys)
 
 Every field is preceded by its length. The consequences:
@@ -19,13 +19,14 @@ Every field is preceded by its length. The consequences:
 - Replayed frames are useless, because neither a server nonce nor a client nonce is used twice.
 - An answer cannot be reflected or turned into a question, because the keys differ.
 - The text travels unencrypted: it is authenticated, not secret. It is decoded only after its mac was verified.
-- Keys of the cluster travel only in answers to a token. They are encrypted with an HMAC-SHA256 keystream (key: derived from the
+- Keys of the cluster travel in answers to a token. They are encrypted with an HMAC-SHA256 keystream (key: derived from the
   token; input: both nonces and a counter) and covered by the mac. No nonce is used twice, so no keystream is.
 - The settings file of the node travels only if the client asks for it, encrypted in the same way with a key of its own, because
   it may contain passwords of fence agents. It has a mac of its own.
 - Events of the node's store travel in the same way. Their mac also covers which events the client asked for.
 - A machine that joins says who it is (Newcomer), so that it can be checked and added to the nodelist. The mac covers that.
 - A node that has left for good asks to be removed from the nodelist (leaver). The mac covers that, too.
+- A step of a key rotation has the new keys. They are encrypted in the same way, with the key in use, and covered by the mac.
 - A Refusal is not authenticated: it explains to a person why there was no answer, and no decision depends on it.
 
 An unknown peer can send at most GREETING_MOST, QUESTION_MOST or ANSWER_MOST bytes. Every function that reads raises only
@@ -38,6 +39,7 @@ import hmac
 import itertools
 import secrets
 from collections.abc import Iterator
+from enum import Enum
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -62,7 +64,8 @@ NODES_MOST = 128
 GREETING_MOST = 64
 NEWCOMER_MOST = 4096
 FILTER_MOST = 1024
-QUESTION_MOST = 1024 + NEWCOMER_MOST + FILTER_MOST
+ROTATION_MOST = 512
+QUESTION_MOST = 1024 + NEWCOMER_MOST + FILTER_MOST + ROTATION_MOST
 FILE_MOST = TEXT_MOST + NAME_MOST + 5 * NODES_MOST + 64
 KEYS_BYTES_MOST = KEYS_MOST * (KEY_MOST + NAME_MOST) + 64
 SETTINGS_MOST = 64 * 1024
@@ -90,8 +93,8 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
     """The client's request for corosync.conf. `cluster`: the name in the client's own file, empty if it has none. `token_id`:
     empty for the cluster's key. `settings`: the client also wants the settings file. `newcomer`: an encoded Newcomer, empty if
     the client does not join. `events`: which events of the store the client wants, as effects/store/sharing encodes it; empty:
-    none. `leaver`: remove this node from the nodelist; 0: none. An older version ignores `events`, and refuses the mac of a
-    question with one of the other two."""
+    none. `leaver`: remove this node from the nodelist; 0: none. `rotation`: an encrypted Rotation, or empty. An older version
+    ignores `events`, and refuses the mac of a question with one of the other three."""
 
     nonce: Nonce
     cluster: Name
@@ -101,6 +104,7 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
     newcomer: Annotated[bytes, msgspec.Meta(max_length=NEWCOMER_MOST)] = b""
     events: Annotated[bytes, msgspec.Meta(max_length=FILTER_MOST)] = b""
     leaver: Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)] = 0
+    rotation: Annotated[bytes, msgspec.Meta(max_length=ROTATION_MOST)] = b""
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
@@ -156,6 +160,22 @@ class Key(msgspec.Struct, frozen=True, array_like=True):
     secret: Annotated[bytes, msgspec.Meta(min_length=1, max_length=KEY_MOST)]
 
 
+class Step(Enum):
+    """The steps of a key rotation, in their order: change nothing, also accept the new keys, use them, drop the old ones."""
+
+    CHECK = "check"
+    OFFER = "offer"
+    SWITCH = "switch"
+    RETIRE = "retire"
+
+
+class Rotation(msgspec.Struct, frozen=True, array_like=True):
+    """A step of the rotation to `keys`."""
+
+    step: Step
+    keys: Annotated[tuple[Key, ...], msgspec.Meta(min_length=1, max_length=KEYS_MOST)]
+
+
 Frame = Greeting | Question | Answer | Refusal
 
 T = TypeVar("T")
@@ -165,6 +185,7 @@ _question = msgspec.msgpack.Decoder(Question)
 _reply: msgspec.msgpack.Decoder[Answer | Refusal] = msgspec.msgpack.Decoder(Answer | Refusal)
 _file = msgspec.msgpack.Decoder(File)
 _newcomer = msgspec.msgpack.Decoder(Newcomer)
+_rotation = msgspec.msgpack.Decoder(Rotation)
 _keys = msgspec.msgpack.Decoder(Annotated[tuple[Key, ...], msgspec.Meta(max_length=KEYS_MOST)])
 
 
@@ -211,19 +232,27 @@ def question(
     newcomer: Newcomer | None = None,
     events: bytes = b"",
     leaver: int = 0,
+    rotation: Rotation | None = None,
 ) -> Question:
-    """Return a request for the file, with a new nonce. The server first adds `newcomer` to the nodelist, or removes the node
-    `leaver`."""
+    """Return a request for the file, with a new nonce. The server first adds `newcomer` to the nodelist, removes the node
+    `leaver`, or does a step of a `rotation`."""
     nonce, who = secrets.token_bytes(NONCE_BYTES), msgspec.msgpack.encode(newcomer) if newcomer is not None else b""
-    mac = _question_mac(secret, greeting, nonce, cluster, token_id, who, leaver)
-    return Question(nonce, cluster, token_id, mac, settings, who, events, leaver)
+    asked = Question(nonce, cluster, token_id, b"", settings, who, events, leaver)
+    if rotation is not None:
+        hidden = _crossed(secret, greeting, asked, msgspec.msgpack.encode(rotation), "rotation")
+        asked = msgspec.structs.replace(asked, rotation=hidden)
+    return msgspec.structs.replace(asked, mac=_question_mac(secret, greeting, asked))
 
 
 def authentic(question: Question, secret: bytes, greeting: Greeting) -> bool:
     """Return whether the client knows the secret and has answered this greeting."""
-    asked = (question.nonce, question.cluster, question.token_id, question.newcomer, question.leaver)
-    mac = _question_mac(secret, greeting, *asked)
-    return hmac.compare_digest(mac, question.mac)
+    return hmac.compare_digest(_question_mac(secret, greeting, question), question.mac)
+
+
+def rotation_in(question: Question, secret: bytes, greeting: Greeting) -> Rotation | None:
+    """Return the step of a rotation in an authentic question, None if it has no step. Raises PeerError."""
+    plain = _crossed(secret, greeting, question, question.rotation, "rotation")
+    return _decoded(_rotation, plain) if plain else None
 
 
 def newcomer_in(question: Question) -> Newcomer | None:
@@ -328,11 +357,10 @@ def _mac(key: bytes, *parts: bytes) -> bytes:
     return state.digest()
 
 
-def _question_mac(
-    secret: bytes, greeting: Greeting, nonce: bytes, cluster: bytes, token_id: bytes, newcomer: bytes, leaver: int
-) -> bytes:
-    parts = [greeting.nonce, nonce, cluster, token_id, *([newcomer] if newcomer else [])]
-    parts += [b"leaver", str(leaver).encode()] if leaver else []
+def _question_mac(secret: bytes, greeting: Greeting, asked: Question) -> bytes:
+    parts = [greeting.nonce, asked.nonce, asked.cluster, asked.token_id, *([asked.newcomer] if asked.newcomer else [])]
+    parts += [b"leaver", str(asked.leaver).encode()] if asked.leaver else []
+    parts += [b"rotation", asked.rotation] if asked.rotation else []
     return _mac(_subkey(secret, "question"), *parts)
 
 

@@ -8,7 +8,7 @@ import pytest
 from daemon.serving import STATUS
 
 from corolistener.cli import hooks
-from corolistener.effects import keys, units
+from corolistener.effects import certificates, keys, units
 from corolistener.effects.whoami import own_addresses
 
 DISTRIBUTIONS = b"""totem {
@@ -27,6 +27,7 @@ nodelist {
 def prepare(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Put the distribution's corosync.conf into `root`. Keep the commands away from this machine's own files and systemd."""
     monkeypatch.setattr(keys, "AUTHKEY", root / "authkey")
+    monkeypatch.setattr(certificates, "PKI", root / "pki")
     monkeypatch.setattr(hooks, "DIRECTORY", str(root / "libvirt/hooks"))
     monkeypatch.setattr(units, "SYSTEMD", root / "no-systemd")
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS)

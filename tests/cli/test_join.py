@@ -23,14 +23,17 @@ AUTHKEY = wire.Key("authkey", b"c" * 256)
 
 
 class Member:
-    """A member of the cluster. `settings`: the text of its settings file."""
+    """A member of the cluster. `settings`: the text of its settings file. `earlier`: files that it serves first."""
 
     def __init__(self, root: Path) -> None:
         node = "\tnode {{\n\t\tring0_addr: {}\n\t\tnodeid: {}\n\t\tname: {}\n\t}}\n"
         nodes = node.format("10.255.255.254", 2, "two") + node.format(own_address(), 3, "three")
         totem = "totem {\n\tversion: 2\n\tcluster_name: VMmanager\n\tconfig_version: 4\n}\n"
         self.text = f"{totem}nodelist {{\n{nodes}}}\n".encode()
-        self.server = PullServer(NodeId(2), (AUTHKEY,), lambda: self.text, lambda: self.settings)
+        self.earlier = list[bytes]()
+        self.server = PullServer(
+            NodeId(2), (AUTHKEY,), lambda: self.earlier.pop() if self.earlier else self.text, lambda: self.settings
+        )
         self.server.admit, self.server.dismiss = self.admit, self.dismiss
         self.why, self.keeps = "", ""
         self.dismissed = list[tuple[int, bool]]()
@@ -72,7 +75,7 @@ def test_a_fresh_machine_joins(typed: Type, root: Path, member: Member, daemon: 
     daemon.reply = status(3, 2)
     got = typed("join", MEMBER)
     assert (got.status, got.err) == (0, "")
-    assert got.out.endswith("node 3 is a member of cluster VMmanager with equal settings: nodes 3, 2; master is node 2\n")
+    assert "of cluster VMmanager with equal settings: nodes 3, 2; master is node 2\n`corolistener check` finds" in got.out
     assert (root / "corosync.conf").read_bytes() == member.text
     assert (root / "authkey").read_bytes() == AUTHKEY.secret
     assert (root / "corolistener.toml").read_bytes() == member.settings
@@ -149,3 +152,12 @@ def test_the_wait_ends_only_when_everything_is_right() -> None:
         assert words in found.line
     upgrading = status(3, 2, differences=[{**differs, "setting": "version"}])
     assert founding.judged(upgrading, "VMmanager", 3, others=True).status == 0
+
+
+def test_a_machine_that_was_dropped_from_the_nodelist_does_not_wait(typed: Type, member: Member, daemon: Told) -> None:
+    daemon.reply = status(3, quorate=False)
+    dropped = member.text.replace(b"version: 4", b"version: 5").replace(own_address().encode(), b"10.255.255.253")
+    member.earlier, member.text = [member.text], dropped
+    got = typed("join", MEMBER)
+    assert got.status == 1
+    assert f"`corolistener node add {own_address()} --id 3` on a member" in got.err

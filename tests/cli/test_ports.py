@@ -11,7 +11,7 @@ from corolistener.cli import ports
 from corolistener.cli.findings import OK, WARNING
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.settings import Cluster, Settings, Vms
-from corolistener.effects import reach
+from corolistener.effects import certificates, reach
 from corolistener.effects.reach import Reached
 from corolistener.errors import RequestRefused
 
@@ -67,7 +67,7 @@ def test_ports_that_answer(listening: int) -> None:
 
 
 def test_a_port_on_which_no_program_listens(listening: int) -> None:
-    migrate = f"qemu+tls://{{address}}:{listening}/system"
+    migrate = f"qemu+tcp://{{address}}:{listening}/system"
     with socket.socket() as closed:
         closed.bind((OTHER, 0))
         settings = Settings(
@@ -76,6 +76,16 @@ def test_a_port_on_which_no_program_listens(listening: int) -> None:
         [finding] = ports.look(found(settings, conf=PAIR))
     place = f"TCP port {settings.cluster.pull_port} of {OTHER} (node 4)"
     assert (finding.level, finding.text) == (WARNING, f"{place} is closed: corolistener does not run there")
+
+
+def test_libvirt_listens_but_this_node_has_no_certificate(
+    listening: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(certificates, "PKI", tmp_path)
+    vms = Vms(uri="qemu:///system", migrate_uri=f"qemu+tls://{{address}}:{listening}/system")
+    [finding] = ports.look(found(Settings(cluster=Cluster(pull_port=listening), vms=vms), conf=PAIR))
+    assert f"{OTHER} (node 4): this node has no usable certificate" in finding.text
+    assert "`corolistener config keygen --tls`" in finding.text
 
 
 def test_a_port_that_is_taken_is_refused(listening: int) -> None:

@@ -1,22 +1,37 @@
-"""Three fresh Debian hosts become a cluster by the commands in README.md, and stay one: upgrade, shutdown, reboot."""
+"""Three fresh Debian hosts become a cluster by the commands in README.md, and stay one: shutdown, reboot, a fourth host."""
 
 import json
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from lab.cluster import CHECKOUT, Cluster, Host, wait_for
-from lab.conftest import NEWER
+from lab.conftest import BUILD_LIMIT_S, NEWER
+from lab.machine import LIMIT_S
 from lab.stories import PATIENT
 
 CLOUD_IP = "192.0.2.10"  # as in README.md
+EXAMPLES, CONF = "/usr/share/corolistener/conf", "/etc/corosync/corosync.conf"
+UNSAFE = {"migrate_uri": "qemu+tls://{address}/system?unsafe=1"}  # libvirt cannot see that the lab's storage is shared
 # Records when the manager was started and stopped last, in ns.
 SERVICE = """
 [Service]
 ExecStartPre=/bin/sh -c 'date +%%s%%N >/var/lib/manager.started'
 ExecStart=/bin/sleep infinity
 ExecStopPost=/bin/sh -c 'date +%%s%%N >/var/lib/manager.stopped'
+"""
+LATE_ANSWER = re.compile("no answer|not answer|timed out")
+LATE = """
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    int failed = syscall(SYS_clock_gettime, clock, now);
+    if (clock == CLOCK_REALTIME) now->tv_sec -= 3600;
+    return failed;
+}
 """
 
 
@@ -42,33 +57,58 @@ def moment(host: Host, event: str) -> int:
     return int(host.path(f"/var/lib/manager.{event}").read_text())
 
 
-def be_patient(host: Host) -> None:
-    """Change the example from which `init` writes the settings: on a busy machine, a daemon's restart may take long."""
-    example = host.path("/usr/share/corolistener/conf/corolistener.toml")
-    text = example.read_text()
-    for name, value in PATIENT.items():
-        text, found = re.subn(f"(?m)^#{name} = .*", f"{name} = {value}", text)
-        assert found == 1
-    example.write_text(text)
+def with_values(settings: str, **values: object) -> str:
+    """Return the example of the settings with these values in place of the first lines `#name = ...`.
+
+    It also gets longer times: on a busy machine, a daemon's restart may take long.
+    """
+    for name, value in {**PATIENT, **values}.items():
+        settings, found = re.subn(f"(?m)^#{name} = .*", f"{name} = {json.dumps(value)}", settings, count=1)
+        assert found
+    return settings
 
 
-def found_cluster(hosts: list[Host], package: Path) -> None:
-    """Type the commands of README.md."""
-    build, install, _, join, init = commands()  # the first form of `init` asks questions on a terminal
-    assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
-    for each in hosts:
-        each.put(package, "/root")
-        each.path("/etc/systemd/system/manager.service").write_text(SERVICE)
-        each.run(["sh", "-c", f"cd /root && {install}"])
+def install(host: Host, package: Path) -> None:
+    """Install the package as README.md says, on a host that has the unit of a service."""
+    host.put(package, "/root")
+    host.path("/etc/systemd/system/manager.service").write_text(SERVICE)
+    host.run(["sh", "-c", f"cd /root && {commands()[1]}"], timeout=BUILD_LIMIT_S)
 
-    first, *others = hosts
-    be_patient(first)
-    said = first.run(init.split()).stdout
+
+def invitation(said: str) -> tuple[list[str], str]:
+    """Return the command for other nodes and its standard input, from the output of `init` or `import`."""
     found = re.search(r"^On each other node, as root:\n  (corolistener join .+)\n.*: (\w+)$", said, re.MULTILINE)
     assert found, said
-    assert found[1] == join.replace("ADDRESS", first.address)
+    return found[1].split(), f"{found[2]}\n"
+
+
+def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
+    """Type the commands of README.md. Return what `init` has said."""
+    build, _, _, join, init, libvirt, init_vms = commands()  # the first form of `init` asks questions on a terminal
+    assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
+    for each in hosts:
+        install(each, package)
+        if vms:
+            each.run(libvirt.split())
+
+    first, *others = hosts
+    example = first.path(f"{EXAMPLES}/corolistener.toml")
+    example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {})))
+    said = first.run((init_vms if vms else init).split()).stdout
+    words, token = invitation(said)
+    assert words == join.replace("ADDRESS", first.address).split()
     for each in others:
-        each.run(found[1].split(), input=f"{found[2]}\n")
+        each.run(words, input=token)
+    return said
+
+
+def checked(host: Host, command: str = "corolistener check") -> None:
+    """Assert that `check` finds no error, and nothing wrong with TLS. On a busy machine, an answer may be too late for it."""
+    said = host.run(command.split(), check=False).stdout
+    assert said.startswith("ok "), said
+    assert not [
+        line for line in said.splitlines() if re.match("error|warning.*certificate", line) and not LATE_ANSWER.search(line)
+    ]
 
 
 def upgrade(hosts: list[Host], newer: Path) -> None:
@@ -78,7 +118,7 @@ def upgrade(hosts: list[Host], newer: Path) -> None:
     before = first.show("manager", "MainPID", "ActiveEnterTimestampMonotonic")
     for each in hosts:
         each.put(newer, "/root")
-        each.run(["dpkg", "--install", f"/root/{newer.name}"])
+        each.run(["dpkg", "--install", f"/root/{newer.name}"], timeout=BUILD_LIMIT_S)
         wait_for(lambda each=each: status(each)["version"] == NEWER and members(each) == 3, "the new version is a member")
     assert first.show("manager", "MainPID", "ActiveEnterTimestampMonotonic") == before
     assert first.holds(CLOUD_IP)
@@ -87,25 +127,52 @@ def upgrade(hosts: list[Host], newer: Path) -> None:
         assert CLOUD_IP not in (said := watch.communicate()[0]), said
 
 
-def test_three_fresh_hosts_become_a_cluster_that_survives_upgrades_and_shutdowns(
-    rack: Cluster, package: Path, newer: Path
-) -> None:
+def refused_for_its_clock(host: Host, member: Host, words: list[str], token: str) -> None:
+    """All hosts have this machine's clock, so a library shifts the time that `join` sees. libfaketime breaks time.sleep."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", host.path("/root/late.so")], input=LATE, text=True, check=True)
+    before = host.path(CONF).read_text(), host.show("corosync", "MainPID")
+    done = host.run(["env", "LD_PRELOAD=/root/late.so", *words], input=token, check=False)
+    assert done.returncode == 1
+    assert re.search(r"its clock is 36\d\d s behind this node's: synchronise both", done.stderr), done.stderr
+    assert (host.path(CONF).read_text(), host.show("corosync", "MainPID")) == before
+    assert host.address not in member.path(CONF).read_text()
+
+
+def joins_while_the_master_dies(host: Host, master: Host, others: list[Host], words: list[str], token: str) -> None:
+    """The worst moment: the new host counts already and does not run yet, so the two others have no quorum without it."""
+    gate = host.path("/etc/systemd/system/corosync.service.d/gate.conf")
+    gate.parent.mkdir()
+    gate.write_text("[Service]\nExecStartPre=/bin/sh -c ': >/run/gate; while [ -e /run/gate ]; do sleep 0.1; done'\n")
+    with ThreadPoolExecutor() as pool:
+        joining = pool.submit(host.run, words, input=token, timeout=3 * LIMIT_S)
+        wait_for(lambda: host.path("/run/gate").exists() or joining.done(), "it has the files, and starts corosync")
+        assert not joining.done(), joining.result()
+        master.power_off()
+        wait_for(lambda: not status(others[0])["quorate"], "two of four have no quorum")
+        host.path("/run/gate").unlink()
+        assert "is a member of cluster web with equal settings" in joining.result().stdout
+    living = [*others, host]
+    wait_for(lambda: sum(each.holds(CLOUD_IP) for each in living) == 1, "there is a new master")
+    master.power_on()
+    wait_for(lambda: all(members(each) == 4 for each in (*living, master)), "all four are members", every=0.5)
+    wait_for(lambda: len({each.path(CONF).read_text() for each in (*living, master)}) == 1, "all have the same file")
+
+
+def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(rack: Cluster, package: Path) -> None:
     """The package's units are used, and not copies of them, which would hide later versions.
 
     When the master is shut down, the next host starts the service after it has stopped on the old one.
     """
     hosts = rack.add_hosts(3)
-    first, second, _ = hosts
+    first, second, third = hosts
     found_cluster(hosts, package)
     for each in hosts:
         assert members(each) == 3
-        each.run(["corolistener", "check"])
+        checked(each)
         assert each.show("corolistener", "FragmentPath")["FragmentPath"].startswith(("/lib/", "/usr/lib/"))
     assert first.holds(CLOUD_IP)
     assert first.show("manager", "ActiveState") == {"ActiveState": "active"}
     wait_for(lambda: "master" in first.run(["corolistener", "events"]).stdout, "the history is kept")
-
-    upgrade(hosts, newer)
 
     first.run(["systemctl", "poweroff"], check=False)
     wait_for(lambda: not first.on, "the master has shut down")
@@ -115,3 +182,9 @@ def test_three_fresh_hosts_become_a_cluster_that_survives_upgrades_and_shutdowns
     first.power_on()
     wait_for(lambda: members(first) == 3, "the host is a member again")
     assert not first.holds(CLOUD_IP)
+
+    (fourth,) = rack.add_hosts(1)
+    install(fourth, package)
+    words, token = invitation(second.run(commands()[2].split()).stdout)
+    refused_for_its_clock(fourth, second, words, token)
+    joins_while_the_master_dies(fourth, second, [first, third], words, token)

@@ -64,3 +64,18 @@ def test_the_member_removes_a_machine_whose_join_has_failed(make_cluster: MakeCl
     n2.path(SETTINGS).write_text(settings)
     with typed(n3, *words, token=token) as running:
         assert "is a member of cluster lab with equal settings" in ended(n3, running)
+
+
+def test_join_notices_that_the_member_has_died(make_cluster: MakeCluster) -> None:
+    """The member has the question, and waits for the machine before this one. It vanishes without closing the connection."""
+    n2, n3, n4 = fresh(make_cluster, 3)
+    words, token = founded(n2)
+    before = n4.corosync_conf
+    with (
+        typed(n3, *words, token=token, start=lambda _: None),
+        typed(n4, *words, token=token, start=lambda _: None, asks="asking") as running,
+    ):
+        wait_for(lambda: "bytes_sent" in n4.run(["ss", "--tcp", "--info"]).stdout, "the question is sent")
+        n2.cut(carrier=True)
+        assert "the member may have added this machine" in ended(n4, running, code=1)
+    assert n4.corosync_conf == before

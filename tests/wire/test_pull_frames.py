@@ -140,7 +140,7 @@ def test_settings_are_not_sent(asks: bool, settings: bytes) -> None:
 def test_versions_that_know_no_settings_and_no_clocks_understand_each_other() -> None:
     """A frame is an array: an older version ignores elements at its end, and a newer one gives missing ones their default."""
     new = msgspec.msgpack.decode(body(pull.question(SECRET, pull.greeting(), b"", settings=True)))
-    assert pull.read_question(msgspec.msgpack.encode(new[:-4])).settings is False
+    assert pull.read_question(msgspec.msgpack.encode(new[:5])).settings is False
     assert pull.read_question(msgspec.msgpack.encode([*new, "more"])).settings is True
 
 

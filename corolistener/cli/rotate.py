@@ -1,0 +1,95 @@
+"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (docs/decisions/0033)."""
+
+import argparse
+import base64
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from corolistener.cli import ask, founding
+from corolistener.cli.verbs import complain
+from corolistener.coroconf.edit import remove, set_value
+from corolistener.coroconf.facts import NodeFacts, read_facts
+from corolistener.coroconf.tree import Document
+from corolistener.effects import keys
+from corolistener.effects.pull import Pull, compare
+from corolistener.effects.pull_server import ADMIT_S
+from corolistener.effects.rotation import AGAIN, KEYFILE, ring_key
+from corolistener.errors import RequestRefused
+from corolistener.wire.pull import Rotation, Step
+
+MARGIN_S = 2.0
+"""A rollback that began in the last moment of a probation needs this time to reach the files."""
+
+
+def run(args: argparse.Namespace) -> int:
+    """Rotate, or continue a rotation. Returns the exit status. Raises RequestRefused, ConfigError, ClientError."""
+    found, document = founding.settings(args), founding.corosync_conf(args)
+    paths = founding.key_paths(found)
+    new = keys.successors(paths)
+    _require_usual_place(document)
+    _require_all(args)
+    wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
+    # The first node gets the offer first, and drops it last. So it refuses a second rotation, and can always continue this one.
+    nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
+
+    def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
+        for node in order:
+            _tell(node, replace(wanted, rotation=Rotation(step, new)))
+        print(done, flush=True)
+
+    everywhere(Step.CHECK, nodes, "continuing the last rotation" if keys.rotating(paths) else "all nodes can take a new key")
+    try:
+        everywhere(Step.OFFER, nodes, "all nodes accept the old key and the new one")
+        _point_ring(args, keys.next_of(keys.AUTHKEY))
+        everywhere(Step.SWITCH, nodes, "all nodes use the new key")
+        _point_ring(args, None)
+        everywhere(Step.RETIRE, nodes[::-1], "no node accepts the old key, or certificates that were made from it")
+    except BaseException:
+        complain(f"the rotation is not finished, and both keys are valid: {AGAIN} continues it")
+        raise
+    return 0
+
+
+def _require_usual_place(document: Document) -> None:
+    """Raise RequestRefused if corosync has its key in a place that a rotation does not change."""
+    if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
+        mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push`"
+        raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
+
+
+def _require_all(args: argparse.Namespace) -> None:
+    """Raise RequestRefused if a node is away: with only the old key, it could never come back."""
+    with ask.reader(args.config) as daemon:
+        absent = [node["id"] for node in daemon.status()["nodes"] if not node["member"]]
+    if absent:
+        mend = f"`systemctl restart corosync` there, or `corolistener node remove {absent[0]}`"
+        raise RequestRefused("absent", f"node {absent[0]} is not a member, and a new key would lock it out: {mend}")
+
+
+def _tell(node: NodeFacts, wanted: Pull) -> None:
+    """Let a node do a step, over the first link that works. Raises RequestRefused."""
+    reasons = list[str]()
+    for address in node.addresses:
+        found = compare(replace(wanted, source=address))
+        if found.answers:
+            return
+        reasons += [f"{where}: {why}" for where, why in found.failures]
+    raise RequestRefused("rotation", f"node {node.nodeid}: {'; '.join(reasons)}")
+
+
+def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
+    """Let corosync on all nodes read its key from this file, or from its usual one. Returns when that cannot be undone."""
+    document = founding.corosync_conf(args)
+    if ring_key(document) is None:
+        return
+    if keyfile is not None:
+        document = set_value(document, document.sections("totem")[0], "keyfile", str(keyfile))
+    elif (entry := document.entry(KEYFILE)) is not None:
+        document = remove(document, entry)
+    answer = ask.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
+    wait_s = answer["probation_ms"] / 1000 + MARGIN_S
+    print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, in which a lost node would undo that", flush=True)
+    time.sleep(wait_s)
+    _require_all(args)

@@ -1,0 +1,55 @@
+"""Gives this node what a live migration with TLS needs. `init`, `join` and `config keygen --tls` do this."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import Document
+from corolistener.daemon.settings import Settings
+from corolistener.effects import certificates, units
+from corolistener.effects.certificates import LIBVIRT, QEMU, Credentials
+from corolistener.effects.whoami import node_here
+from corolistener.errors import RequestRefused
+
+
+def needed(found: Settings) -> list[Credentials]:
+    """The programs that use TLS with these settings."""
+    vms = found.vms
+    if vms.uri is None:
+        return []
+    transport = urlsplit(vms.migrate_uri).scheme.partition("+")[2]
+    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and vms.uri.startswith("qemu")}
+    return [each for each in uses if uses[each]]
+
+
+def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
+    """Make the certificates, let libvirt listen, and say so. Those of an administrator stay. `document`: corosync.conf.
+
+    Returns whether libvirt was restarted with its TLS port, which was closed. Raises RequestRefused, ConfigError, EffectError.
+    """
+    made = []
+    for each in needed(found):
+        if (foreign := each.foreign()) is not None:
+            print(f"made no certificates for {each.program}: {foreign} is not from corolistener, and stays")
+            continue
+        addresses = _addresses(document)
+        certificates.write(each, key_paths, addresses)
+        print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
+        made.append(each)
+    if LIBVIRT not in made:
+        return False
+    if not units.systemd():
+        print("restart libvirtd with --listen, because systemd does not run here")
+        return False
+    if unit := certificates.listen():
+        print(f"enabled {unit}, and restarted libvirt; VMs go on running")
+    return bool(unit)
+
+
+def _addresses(document: Document) -> tuple[str, ...]:
+    facts = read_facts(document)
+    me = node_here(facts.nodes)
+    if me is None or (node := facts.node(me)) is None:
+        raise RequestRefused("no-place", f"{document.path}: no address of this machine is in the nodelist: correct that first")
+    return node.addresses

@@ -1,0 +1,204 @@
+"""This node's TLS certificates for live migration, in the places where libvirt and QEMU look for them by default. Blocks.
+
+Each file begins with MARK. If a program has a file without it, an administrator manages its certificates, and none is touched.
+"""
+
+import contextlib
+import grp
+import importlib.util
+import re
+import socket
+import ssl
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from corolistener.effects import files, keys, units
+from corolistener.errors import EffectError, RequestRefused
+
+PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
+MARK = b"Made by corolistener from the key of the cluster.\n"
+"""Readers of PEM skip it. debian/corolistener.postrm looks for it, too."""
+QEMU_GROUPS = ("libvirt-qemu", "qemu")
+"""The group in which QEMU runs by default: on Debian, and elsewhere."""
+LISTENERS = ("virtproxyd", "libvirtd")
+"""The daemons that may serve libvirt's TLS port."""
+RELOAD_S = 30.0
+
+
+class Credentials(NamedTuple):
+    """The files of one program, below PKI. `certificates` and `keys`: as a server, and as a client."""
+
+    program: str
+    ca: str
+    certificates: tuple[str, str]
+    keys: tuple[str, str]
+
+    def paths(self) -> list[Path]:
+        """All five files."""
+        return [PKI / name for name in (self.ca, *self.certificates, *self.keys)]
+
+    def foreign(self) -> Path | None:
+        """The first file that corolistener has not made, None if there is no such file."""
+        return next((path for path in self.paths() if _is_foreign(path)), None)
+
+
+LIBVIRT = Credentials(
+    "libvirt",
+    "CA/cacert.pem",
+    ("libvirt/servercert.pem", "libvirt/clientcert.pem"),
+    ("libvirt/private/serverkey.pem", "libvirt/private/clientkey.pem"),
+)
+QEMU = Credentials(
+    "QEMU", "qemu/ca-cert.pem", ("qemu/server-cert.pem", "qemu/client-cert.pem"), ("qemu/server-key.pem", "qemu/client-key.pem")
+)
+"""QEMU has a CA of its own. A guest that takes over its QEMU can read this key, and libvirt's would make it root everywhere."""
+ALL = (LIBVIRT, QEMU)
+
+
+def ours() -> list[Credentials]:
+    """Return the programs whose certificates corolistener has made on this node."""
+    return [each for each in ALL if each.foreign() is None and any(path.exists() for path in each.paths())]
+
+
+def require_library() -> None:
+    """Raise RequestRefused if no certificate can be made here."""
+    if importlib.util.find_spec("cryptography") is None:
+        mend = "apt-get install python3-cryptography, or pip install 'corolistener[vms]'"
+        raise RequestRefused("no-library", f"certificates for live migration need Python's cryptography: {mend}")
+
+
+def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str] = ()) -> None:
+    """Let a program trust the CA of each valid shared key. With `addresses`, this node's ring addresses, it also gets a new
+    private key and a certificate from the CA of the key in use. Raises ConfigError (key), RequestRefused, EffectError."""
+    require_library()
+    from corolistener.effects.authority import Authority
+
+    authorities = [Authority(secret, which.program) for secret in keys.valid(key_paths)]
+    public = files.Owner(0o644)
+    _put(PKI / which.ca, b"".join(each.certificate() for each in authorities), public)
+    if addresses:
+        key, certificate = authorities[0].issue(addresses)
+        for key_name, name in zip(which.keys, which.certificates, strict=True):
+            _put(PKI / key_name, key, _for_qemu() if which == QEMU else files.Owner(0o600))
+            _put(PKI / name, certificate, public)
+
+
+def listen() -> str:
+    """Make libvirt serve its TLS port with the present certificates, now and after a boot. VMs go on running.
+
+    Returns the socket unit if it is new, and libvirt was restarted for it; else "". Raises EffectError.
+    """
+    daemon = _listener()
+    unit = f"{daemon}-tls.socket"
+    before = units.observe([unit])
+    if before.active and before.enabled:
+        reload()
+        return ""
+    units.add_socket(f"{daemon}.service", unit)
+    return unit
+
+
+def reload() -> None:
+    """Make a running libvirt read its certificates again. A restart would end migrations. Raises EffectError.
+
+    QEMU, and libvirt as a client, read theirs for each migration.
+    """
+    if not units.systemd():
+        return
+    daemon = _listener()
+    needed = {f"{daemon}.service", f"{daemon}-tls.socket"}
+    if units.observe(sorted(needed)).active != needed:
+        return
+    words = ["virt-admin", "--connect", f"{daemon}:///system", "server-update-tls", daemon]
+    try:
+        done = subprocess.run(words, capture_output=True, text=True, timeout=RELOAD_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise EffectError("virt-admin", str(error)) from None
+    if done.returncode:
+        raise EffectError("virt-admin", " ".join(done.stderr.split()))
+
+
+def stop_listening() -> None:
+    """Close libvirt's TLS port. With that port, libvirt does not start without certificates. Raises EffectError."""
+    daemon = _listener()
+    units.remove_socket(f"{daemon}.service", f"{daemon}-tls.socket")
+
+
+def remove() -> list[Path]:
+    """Delete the files that corolistener has made, so that the cluster's nodes lose their access to libvirt here. Returns
+    their paths. Raises EffectError."""
+    made = ours()
+    if LIBVIRT in made and units.systemd():
+        stop_listening()
+    paths = [path for each in made for path in each.paths()]
+    try:
+        for path in paths:
+            path.unlink(missing_ok=True)
+    except OSError as error:
+        raise EffectError("certificates", files.words(error, PKI)) from None
+    return paths
+
+
+def objection(address: str, port: int, timeout_s: float) -> str:
+    """Return why this node's libvirt and that at the address would refuse each other's certificates; "" if they would not, or
+    if there is no answer in time."""
+    try:
+        with socket.create_connection((address, port), timeout_s) as plain:
+            return _handshake(plain, address)
+    except OSError:
+        return ""
+
+
+def _handshake(plain: socket.socket, address: str) -> str:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        context.load_verify_locations(PKI / LIBVIRT.ca)
+        context.load_cert_chain(PKI / LIBVIRT.certificates[1], PKI / LIBVIRT.keys[1], password="")
+    except (FileNotFoundError, ssl.SSLError) as error:  # not PermissionError: only root can look
+        return f"this node has no usable certificate in {PKI / 'libvirt'} ({error.strerror})"
+    try:
+        with context.wrap_socket(plain, server_hostname=address) as line:
+            accepted = line.recv(1) == b"\1"  # libvirt's verdict on the client's certificate
+    except ssl.SSLCertVerificationError as error:
+        return f"its certificate is not valid here ({error.verify_message})"
+    except (ssl.SSLError, ConnectionResetError):
+        accepted = False
+    return "" if accepted else "it refuses this node's certificate"
+
+
+def _listener() -> str:
+    proxy, whole = LISTENERS
+    return proxy if units.observe(["virtqemud.socket"]).active else whole
+
+
+def _is_foreign(path: Path) -> bool:
+    try:
+        return not path.read_bytes().startswith(MARK)
+    except FileNotFoundError:
+        return path.is_symlink()
+    except OSError:
+        return True
+
+
+def _for_qemu() -> files.Owner:
+    """The owner of a private key that QEMU must read. It does not run as root."""
+    named: list[str] = []
+    with contextlib.suppress(OSError):
+        named = re.findall(r'(?m)^\s*group\s*=\s*"\+?([^"]+)"', QEMU_CONF.read_text(errors="replace"))
+    for name in (*named, *QEMU_GROUPS):
+        with contextlib.suppress(KeyError):
+            return files.Owner(0o640, 0, int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid)
+    return files.Owner(0o600)
+
+
+def _put(path: Path, pem: bytes, owner: files.Owner) -> None:
+    try:
+        for directory in reversed(path.parents):
+            if not directory.exists():
+                directory.mkdir()
+                directory.chmod(0o755)  # whatever the umask is: QEMU must get through
+        files.put(path, MARK + pem, owner, path.with_name(f".{path.name}.new"))
+    except OSError as error:
+        raise EffectError("certificates", files.words(error, path)) from None
