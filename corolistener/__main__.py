@@ -17,4 +17,7 @@ if sys.flags.no_site:
 
 from corolistener.cli import main  # noqa: E402
 
-sys.exit(main())
+status = main()
+if detached := sys.modules.get("corolistener.effects.detached"):
+    detached.abandon(status)
+sys.exit(status)

@@ -5,7 +5,10 @@ the others, and keeps the process from ending. Here each call has its own thread
 """
 
 import asyncio
+import atexit
 import concurrent.futures
+import os
+import sys
 import threading
 from collections.abc import Callable
 from typing import TypeVar
@@ -31,3 +34,20 @@ def started(function: Callable[[], T]) -> concurrent.futures.Future[T]:
 async def detached(function: Callable[[], T]) -> T:
     """The function's result or exception. If this call is cancelled, the function continues and its result is dropped."""
     return await asyncio.wrap_future(started(function))
+
+
+def abandon(status: int) -> None:
+    """If threads still run when the program exits, end with this status before the interpreter frees their state.
+
+    Python 3.11.2 crashes if such a thread has just started another one.
+    """
+
+    def end() -> None:
+        if threading.active_count() > 1:
+            try:
+                sys.stdout.flush()
+                sys.stderr.flush()
+            finally:
+                os._exit(status)
+
+    atexit.register(end)  # it runs after Python has waited for ordinary threads
