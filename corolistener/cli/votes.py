@@ -30,6 +30,8 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
     """Request a change of votes, print its steps and its result, and return 0."""
     answer = ask.request(config, verb, args, render.Progress())
     print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
+    if told := render.probation(answer):
+        print(f"the last step: {told}", flush=True)
     if warning := render.narrow(answer):
         complain(warning)
     return 0

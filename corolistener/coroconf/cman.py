@@ -39,6 +39,12 @@ ADVICE = {
     "clean_start": "a node that may run VMs always needs a proof",
 }
 """What replaces an element or an attribute that has no counterpart."""
+DURATIONS = (
+    ("cman", "shutdown_timeout", "control", "shutdown_timeout_ms", 1, 3_600_000),
+    ("fence_daemon", "post_join_delay", "fencing", "start_grace_s", 0, 3600),
+)
+"""Element and attribute of cluster.conf, table and key of the settings, and the range of that key."""
+FOR_EVER = "-1"
 
 Values = dict[str, str]
 
@@ -207,11 +213,14 @@ def _logging(work: _Work) -> None:
 
 
 def _settings(work: _Work) -> Iterator[str]:
-    if timeout := work.number(work.attributes("cman"), "shutdown_timeout"):
-        yield f"[control]\nshutdown_timeout_ms = {timeout}\n"
-    fenced = work.attributes("fence_daemon")
-    if fenced.get("post_join_delay") != "-1" and (delay := work.number(fenced, "post_join_delay")):  # -1: for ever
-        yield f"[fencing]\nstart_grace_s = {delay}\n"
+    for element, old, table, new, least, most in DURATIONS:
+        attributes = work.attributes(element)
+        text = attributes.pop(old) if attributes.get(old) == FOR_EVER else work.number(attributes, old)
+        if text:
+            value = most if text == FOR_EVER else min(max(int(text), least), most)
+            if value != int(text):
+                work.notes.append(f"{old} {text} becomes {value}, because {new} must be from {least} to {most}")
+            yield f"[{table}]\n{new} = {value}\n"
 
 
 def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:

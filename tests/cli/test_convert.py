@@ -40,6 +40,15 @@ def test_only_methods_that_switch_a_node_off_with_one_call_become_agents(typed: 
     ]
 
 
+@pytest.mark.parametrize(("old", "new"), [('"7000"', '"0"'), ('"7000"', '"-1"'), ('"20"', '"6000"'), ('"20"', '"-1"')])
+def test_a_duration_is_limited_to_what_the_daemon_accepts(typed: Type, root: Path, old: str, new: str) -> None:
+    (root / "cluster.conf").write_text(EXAMPLE.read_text().replace(old, new))
+    got = typed("convert", str(root / "cluster.conf"), "--only", "settings")
+    (root / "new.toml").write_text(got.out)
+    settings.load(str(root / "new.toml"))
+    assert " becomes " in got.err
+
+
 def test_everything_that_is_left_out_is_named(typed: Type) -> None:
     notes = json.loads(typed("convert", str(EXAMPLE), "--json").out)["notes"]
     assert [note.partition(" is left out")[0] for note in notes if " is left out" in note] == [
