@@ -12,6 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from daemon.chronicled import Chronicled
 from lab.node import daemon_argv
 
 from bench.figures import Figure
@@ -24,38 +25,46 @@ from corolistener.errors import EffectError
 
 RATE, BUSY_S, QUICK_BUSY_S = 5000, 20.0, 1.0
 EVENTS, QUICK_EVENTS, DAYS = 1_000_000, 10_000, 30
+DAY_EVENTS = 100_000
 LIMIT_S = 60.0
 STOPWATCH = Path(__file__).with_name("stopwatch.py")
 FILL = """
 WITH RECURSIVE count(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM count WHERE n < :events)
 INSERT INTO event (process, number, time, boot, boot_ms, ring, node, severity, code, fields, vm, nodes)
 SELECT 'filled', n, strftime('%Y-%m-%d %H:%M:%f000', 'now', ((n - :events) * 86400.0 * :days / :events) || ' seconds'),
-       'boot', n, '1.8', 1, 'INFO', 'vm-started', printf('{"vm": "web%d", "node": "2"}', n % 100),
+       :boot, :ms + n, '1.8', 1, 'INFO', 'vm-started', printf('{"vm": "web%d", "node": "2"}', n % 100),
        printf('web%d', n % 100), ',2,'
 FROM count
 """
 RATE_NOTE = (
     f"An event loop gives the store {RATE} events a second, like the daemon, and also measures how late its own timer is."
 )
+INCIDENT_NOTE = (
+    "`incident show`: the whole process, with the events of five nodes in one store. A dead node adds 2 s of waiting."
+)
 EVENTS_NOTE = f"`corolistener events --since 1h`: the whole process, spawn to exit; the events are spread over {DAYS} days."
 
 
 def figures(rounds: int, quick: bool) -> list[Figure]:
     """Return the figures. `rounds`: how many times the command runs."""
-    with tempfile.TemporaryDirectory() as directory:
-        written = busy(Path(directory, "written.db"), QUICK_BUSY_S if quick else BUSY_S)
-        return [*written, asked(Path(directory, "filled.db"), rounds, QUICK_EVENTS if quick else EVENTS)]
+    with tempfile.TemporaryDirectory() as directory, tempfile.TemporaryDirectory(dir="/dev/shm") as run:
+        written = busy(Path(directory, "written.db"), Path(run, "events"), QUICK_BUSY_S if quick else BUSY_S)
+        return [
+            *written,
+            asked(Path(directory, "filled.db"), rounds, QUICK_EVENTS if quick else EVENTS),
+            incident(Path(directory, "day.db"), rounds, QUICK_EVENTS if quick else DAY_EVENTS),
+        ]
 
 
-def recorder(path: Path) -> Recorder:
+def recorder(path: Path, intake: Path) -> Recorder:
     def say(code: str, **fields: object) -> None:
         raise AssertionError(f"{code} {fields}")
 
-    return Recorder(Place(str(path)), Limits(365, 10_000_000), Origin(1, "boot"), say)
+    return Recorder(Place(str(path)), Limits(365, 10_000_000), Origin(1, "boot"), say, intake)
 
 
 def opened(path: Path) -> Reader:
-    """Wait until the daemon's thread has imported its libraries and made the store."""
+    """Wait until the daemon's thread has made the store."""
     end = time.monotonic() + LIMIT_S
     while True:
         try:
@@ -65,9 +74,9 @@ def opened(path: Path) -> Reader:
             time.sleep(0.05)
 
 
-def busy(path: Path, seconds: float) -> list[Figure]:
+def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
     """Write RATE events a second. The loop has the priority that it has in the daemon."""
-    store, late, total = recorder(path), [], int(RATE * seconds)
+    store, late, total = recorder(path, intake), [], int(RATE * seconds)
     store.start()
     store.add(Record(Moment(time.time(), 0), "INFO", "started", ()))
     reader = opened(path)
@@ -114,13 +123,31 @@ def busy(path: Path, seconds: float) -> list[Figure]:
 def asked(path: Path, count: int, events: int) -> Figure:
     """Ask for the events of one hour among many."""
     Database(str(path), Limits(DAYS, events)).oldest(1)  # creates it
+    took = timed(path, count, events, DAYS, "events", "--since", "1h")
+    return Figure(f"events --since 1h, of {events} events", "ms", took, median=300, note=EVENTS_NOTE)
+
+
+def incident(path: Path, count: int, events: int) -> Figure:
+    """Ask for an incident that has no end, so that all later events belong to it."""
+    cluster = Chronicled(
+        path, "nodes 5", "vms boots=never watchdog=off agents", "boot", "settle", "vm create db nodes=n5 on n5", "settle"
+    )
+    cluster.play("kill n4 n5", "advance 20s")
+    with contextlib.closing(Reader(str(path))) as reader:
+        loss = next(each for each in reader.arrived(Wanted(codes=("incident-loss",)), 0) if each["node"] == 1)
+    took = timed(path, count, events, 1, "incident", "show", loss["fields"]["incident"], boot=loss["boot"], ms=loss["boot_ms"])
+    return Figure(f"incident show, a day with {events} events", "ms", took, median=500, note=INCIDENT_NOTE)
+
+
+def timed(path: Path, count: int, events: int, days: int, *words: str, boot: str = "boot", ms: int = 0) -> tuple[float, ...]:
+    """Add events of node 1 to the store, from `ms` after this boot on. Return the milliseconds of `count` runs of a command."""
     connection = sqlite3.connect(path)
-    connection.execute(FILL, {"events": events, "days": DAYS})
+    connection.execute(FILL, {"events": events, "days": days, "boot": boot, "ms": ms})
     connection.commit()
     connection.close()
     settings = path.with_name("corolistener.toml")
     settings.write_text(f'[store]\nurl = "sqlite:///{path}"\n')
-    command = [daemon_argv()[0], "--config", str(settings), "events", "--since", "1h"]
+    command = [daemon_argv()[0], "--config", str(settings), *words]
     done = subprocess.run([sys.executable, "-I", str(STOPWATCH), str(count), *command], stdout=subprocess.PIPE, check=True)
     (took,) = json.loads(done.stdout)
-    return Figure(f"events --since 1h, of {events} events", "ms", tuple(took), median=300, note=EVENTS_NOTE)
+    return tuple(took)

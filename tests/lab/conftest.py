@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from _pytest.runner import runtestprotocol
 
-from lab import host
+from lab import audit, host
 from lab.cluster import CHECKOUT, Cluster, cannot, live, tails
 from lab.waiting import unrest
 
@@ -135,6 +135,14 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         item.ihook.pytest_runtest_logreport(report=report)
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
     return True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    """Ask `why` after each story that has passed."""
+    yield
+    for cluster in live:
+        audit.why_answers(cluster)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from lab import postgres
+from lab.audit import why_answers
 from lab.conftest import MakeCluster
 from lab.machine import CHECKOUT
 from lab.node import Node
@@ -160,6 +161,7 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
 
             return wait_for(whole, f"{node.name} tells the whole incident")
 
+        wait_for(lambda: why_answers(made.cluster) == 1 + 5 + 2, "the audit after each story really asks")
         early = told(n3, silent=2)
         assert early["lost"] == [1, 5]
         assert {each["vm"]: each["node"] for each in early["vms"]} == {name: node.nodeid for name, node in homes.items()}

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.agents import PASSWORD, Power, agent
+from lab.audit import why_answers
 from lab.cluster import Cluster, Conf, plain_conf, wait_for
 from lab.dog import Dog
 from lab.machine import SHARED
@@ -152,6 +153,7 @@ def vms(nodes: int = 3, verdict: bool = True, **options: Any) -> Iterator[Vms]:
     made = Vms(nodes, **options).up()
     try:
         yield made
+        why_answers(made.cluster)
     except BaseException:
         print(tails(100))  # when pytest asks for the logs, the cluster is already down
         made.down(verdict=False)
