@@ -35,7 +35,8 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
         why = "no daemon ran then, or the events are deleted" if found.answers else "no store can be read"
         raise RequestRefused("no-record", "; ".join([f"there is no record of {when(time)}: {why}", *found.missing]))
     best = max(found.pasts, key=_worth)
-    doubt = f" at {when(best.last)}; its daemon was killed or lost power some time after that" if best.alive is False else ""
+    ended = ", and its daemon was killed or lost power after that" if best.alive is False else ""
+    doubt = "" if best.alive else f" (its last event before was at {when(best.last)}{ended})"
     return best, f"at {when(time)}, as {vm_words.called(stores.names, best.observer)} saw it{doubt}:"
 
 

@@ -249,7 +249,7 @@ def obstacle(names: Sequence[str]) -> str:
     return (cannot() if nodes else "") or (vms.cannot() if wants(names, VMS) else "")
 
 
-def run(bench: Bench, names: Sequence[str], wait_s: float) -> None:
+def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -> None:
     """Run the parts. Raises LabError if the machine cannot, AssertionError if a cluster does not settle."""
     parts = chosen(names)
     for name, measure in NODELESS.items():
@@ -263,7 +263,7 @@ def run(bench: Bench, names: Sequence[str], wait_s: float) -> None:
         if some:
             place.quiet(wait_s, bench.progress)
             bench.progress("three nodes start")
-            with Scene(**timers) as scene:
+            with Scene(**timers, settings={} if store else {"store": {"url": "off"}}) as scene:
                 for part in some:
                     part(bench, scene)
     if wants(names, VMS):
@@ -297,6 +297,7 @@ def parser() -> argparse.ArgumentParser:
     )
     top.add_argument("--quick", action="store_true", help="two rounds and a short rest: to see that it works")
     top.add_argument("--wait", type=float, default=0, metavar="S", help="wait up to S seconds for a quiet machine")
+    top.add_argument("--no-store", action="store_true", help="takeover, idle: switch the store off, to see what it costs")
     top.add_argument("--json", action="store_true", help="print JSON instead of a table")
     top.add_argument("--readme", action="store_true", help="also write the table into README.md")
     return top
@@ -315,7 +316,7 @@ def main() -> int:
     bench = Bench(options.rounds, options.quick, lambda text: print(f"bench: {text}", file=sys.stderr, flush=True))
     whole = True
     try:
-        run(bench, options.parts, options.wait)
+        run(bench, options.parts, options.wait, not options.no_store)
     except (LabError, AssertionError) as error:
         print(f"bench: {error}\nbench: what was measured until then:", file=sys.stderr)
         whole = False

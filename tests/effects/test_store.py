@@ -262,6 +262,25 @@ def test_a_newer_store_is_refused_and_not_changed(place: str) -> None:
             use(place)
 
 
+def test_the_password_comes_from_a_file_or_the_environment(
+    server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, access = emptied(server).replace("postgres@", "keeper@"), server.directory / "data/pg_hba.conf"
+    server.query("CREATE ROLE keeper LOGIN SUPERUSER PASSWORD 'sesame'")
+    access.write_text(f"local all keeper scram-sha-256\n{access.read_text()}")
+    server.stop()
+    server.start()
+    with pytest.raises(EffectError, match="no password supplied"):
+        Database(url, LIMITS).add([row(1)])
+    (tmp_path / "pass").touch(0o600)
+    (tmp_path / "pass").write_text("*:*:*:keeper:sesame\n")
+    for number, place in enumerate((f"{url}&passfile={tmp_path}/pass", url)):
+        with contextlib.closing(Database(place, LIMITS)) as database:
+            database.add([row(number)])
+        assert number in numbers(place)
+        monkeypatch.setenv("PGPASSWORD", "sesame")
+
+
 def test_reading_creates_nothing(tmp_path: Path) -> None:
     with pytest.raises(EffectError, match="no daemon has written to this store yet"):
         Reader(str(tmp_path / "store.db"))

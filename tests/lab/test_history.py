@@ -100,6 +100,18 @@ def test_a_daemon_that_is_killed_at_random_points_loses_no_line_of_its_log(make_
     assert len(events(node, "--code", "started")) == KILLS + 1
 
 
+def test_a_node_becomes_master_while_the_disk_of_its_store_is_full(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(nodes=1, settings={**FENCING, "store": {"url": "sqlite:////run/small/store.db"}}, **CALM)
+    (node,) = cluster.nodes
+    node.run(["mount", "--mkdir", "-t", "tmpfs", "-o", "mode=755,size=8m", "tmpfs", "/run/small"])
+    node.run(["fallocate", "--length", "8m", "/run/small/ballast"])
+    node.start_daemon()
+    settled(cluster, node)
+    wait_for(lambda: noted(node, "events-not-stored"), "the log says that the disk is full")
+    node.run(["rm", "/run/small/ballast"])
+    wait_for(lambda: noted(node, "events-stored-again") and sorted(stored(node)) == sorted(logged(node)), "nothing is lost")
+
+
 OUT_OF_ORDER = """SELECT count(*)
 FROM (SELECT number, row_number() OVER (PARTITION BY process ORDER BY id) AS place FROM event) AS e
 WHERE number <> place"""
