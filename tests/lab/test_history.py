@@ -177,7 +177,10 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
         early = told(n3, silent=2)
         assert early["lost"] == [1, 5]
         assert {each["vm"]: each["node"] for each in early["vms"]} == {name: node.nodeid for name, node in homes.items()}
-        wait_for(lambda: "running" in n3.cli("why", "vm", "web", "--at", "0s").stdout, "the store has the VM's new state")
+        wait_for(
+            lambda: "running" in n3.cli("why", "vm", "web", "--at", "0s", check=False).stdout,
+            "the store has the VM's new state",
+        )
         away = datetime.now(UTC).isoformat()
         for node in (n1, n5):
             node.power_off()
@@ -191,5 +194,8 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
         texts = [each["text"] for each in report["summary"]]
         assert {"n2 holds the cloud IP", "n2 runs the service", "n5 runs nothing: its watchdog has reset it by now"} <= {*texts}
         wanted = (f"web is running on {homes['web'].name}", "because n1 was lost")
-        wait_for(lambda: all(map(n1.cli("why", "vm", "web", "--at", away).stdout.__contains__, wanted)), "n1 asks the others")
+        wait_for(
+            lambda: all(map(n1.cli("why", "vm", "web", "--at", away, check=False).stdout.__contains__, wanted)),
+            "n1 asks the others",
+        )
         wait_for(lambda: "went down: watchdog-starves" in n2.cli("why", "node", "n5").stdout, "`why` has the last words")
