@@ -37,9 +37,9 @@ class History:
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)
         log.keep = self._keep
+        self._words.tell()  # at once, before a new danger replaces them
 
     def start(self) -> None:
-        self._words.tell()
         if self._recorder is not None:
             self._recorder.start()
 

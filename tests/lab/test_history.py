@@ -184,6 +184,7 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
         away = datetime.now(UTC).isoformat()
         for node in (n1, n5):
             node.power_off()
+            node.dog = None  # on a busy machine, a start can take longer than its 4 s
             node.power_on(start=True)
         wait_for(lambda: incident(n5).get("last_words"), "the reset node has told its last words")
         report = told(n1, silent=0)

@@ -9,7 +9,7 @@ from corolistener.ids import NodeId, VmName
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class Destination:
     """A member that takes VMs. `obstacle`: a value of `Obstacle`, or '' if the VM fits. `subject`: what the obstacle is about.
     `missing_mib`: how much more free memory the node needs for the VM and those that must be with it."""
 
@@ -20,7 +20,7 @@ class Candidate:
     missing_mib: int
 
 
-def candidates_of(s: StatusScope, name: VmName) -> tuple[Candidate, ...]:
+def candidates_of(s: StatusScope, name: VmName) -> tuple[Destination, ...]:
     """Return the other nodes that could get this VM if it had to leave its node now, by id. Empty for an unknown VM."""
     row = s.replica.ledger.placements.get(name)
     if row is None:
@@ -33,5 +33,5 @@ def candidates_of(s: StatusScope, name: VmName) -> tuple[Candidate, ...]:
     for room, why in account.obstacles(unit):
         obstacle, subject = (why[0].value, why[1]) if why is not None else ("", "")
         missing_mib = max(0, unit.memory_kib - room.memory_kib + 1023) // 1024
-        found.append(Candidate(room.node, obstacle, subject, room.memory_kib // 1024, missing_mib))
+        found.append(Destination(room.node, obstacle, subject, room.memory_kib // 1024, missing_mib))
     return tuple(found)
