@@ -111,7 +111,7 @@ def test_under_asynchronous_replication_the_loss_is_counted_and_shown(cluster: C
     new, *_ = healthy(cluster, master)
     assert sql(new, "select count(*) from rows where n < 0") == "0"
     wait_for(lambda: noted(master, "database-discarded")[before:], "the former master reports its loss", LIMIT_S)
-    [count] = re.findall(r"transactions=(\d+)", noted(master, "database-discarded")[-1])
+    [count] = re.findall(r"transactions=(\w+)", noted(master, "database-discarded")[-1])
     assert int(count) >= 7, "the daemons' events are transactions too"
     wait_for(lambda: f"transactions={count}" in master.cli("events", "--code", "database-discarded").stdout, "it is shown")
     replicate(cluster, SYNCHRONOUS)

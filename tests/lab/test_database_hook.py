@@ -71,6 +71,8 @@ def test_a_returned_primary_with_changes_of_its_own_is_rewound(cluster: Cluster)
     sql(n1, "insert into rows values (-1)")
     sql(n2, "insert into rows values (1), (2)")
     n1.heal()
+    unused = [f"{postgres.DIRECTORY}/pg_wal/00000002000000000000{number:04X}" for number in range(256, 456)]
+    n1.run(postgres.as_owner("truncate", "-s", "1M", *unused))  # as PostgreSQL prepares them; pg_waldump must not read one
     system = state(n1)["system"]
     _, said = hook(n1, "follow", primary=n2.address)
     assert "pg_rewind has removed" in said
