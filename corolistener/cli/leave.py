@@ -16,7 +16,7 @@ from corolistener.cli.waiting import Seen
 from corolistener.client import Client, ClientError
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.settings import Settings
-from corolistener.effects import files, units
+from corolistener.effects import certificates, files, units
 from corolistener.effects.pull import Pull, ask_removal
 from corolistener.effects.pull_server import ADMIT_S
 from corolistener.errors import EffectError, RequestRefused
@@ -59,6 +59,8 @@ def run(args: argparse.Namespace) -> int:
             units.disable(unit)
     if args.forget:
         put_aside(belongings(args, found))
+        for path in certificates.remove():
+            print(f"deleted {path}")
     return 0
 
 
@@ -114,6 +116,7 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
         lines += ["disable corosync and corolistener"] if units.systemd() else []
     if args.forget:
         lines.append(f"rename {', '.join(map(str, belongings(args, found)))}")
+        lines += ["delete the certificates for live migration, and close libvirt's TLS port"] if certificates.ours() else []
     return lines
 
 

@@ -105,7 +105,7 @@ def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
 def checked(host: Host, command: str = "corolistener check") -> None:
     """Assert that `check` finds no error, and nothing wrong with TLS. On a busy machine, an answer may be too late for it."""
     said = host.run(command.split(), check=False).stdout
-    assert said.startswith("ok "), said
+    assert "ok       settings" in said, said
     assert not [
         line for line in said.splitlines() if re.match("error|warning.*certificate", line) and not LATE_ANSWER.search(line)
     ]

@@ -9,7 +9,7 @@ from lab.cluster import CHECKOUT, Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S
 from lab.machine import SHARED
 from lab.test_install import CLOUD_IP, CONF, EXAMPLES, SERVICE, UNSAFE, checked, install, members, with_values
-from lab.test_install_vms import AUTHKEY, migrate, start_vm
+from lab.test_install_vms import AUTHKEY, admits, migrate, start_vm
 
 INDEX = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "/root/wheels"}
 """A host reaches no package index, so scripts/setup has fetched the files."""
@@ -37,7 +37,7 @@ def write_files(hosts: list[Host], examples: Path) -> None:
     """Write corosync.conf and the settings, from their examples."""
     nodes = iter(f"ring0_addr: {each.address}\n\t\tname: {each.name}" for each in hosts)
     conf = re.sub(r"ring0_addr: .*\n\t\tname: .*", lambda _: next(nodes), (examples / "corosync.conf.example").read_text())
-    values = {"ip": CLOUD_IP, "unit": "manager.service", "uri": "qemu:///system", "shared_storage": [SHARED]}
+    values = {"ip": CLOUD_IP, "mask": "24", "unit": "manager.service", "uri": "qemu:///system", "shared_storage": [SHARED]}
     settings = with_values((examples / "corolistener.toml").read_text(), **values, **UNSAFE)
     for each in hosts:
         each.path(CONF).write_text(conf)
@@ -45,7 +45,7 @@ def write_files(hosts: list[Host], examples: Path) -> None:
 
 
 def test_the_page_makes_a_cluster_that_migrates_a_vm(rack: Cluster, package: Path) -> None:
-    """The first host is installed from a checkout, the others from the package."""
+    """The first host is installed from a checkout, the others from the package. A host that leaves shuts the others out."""
     from_checkout, files, key, for_vms, start, (check, *look) = steps()
     hosts = [*rack.add_hosts(1, "source"), *rack.add_hosts(2, "vms")]
     first, *others = hosts
@@ -73,3 +73,10 @@ def test_the_page_makes_a_cluster_that_migrates_a_vm(rack: Cluster, package: Pat
         start_vm(rack, first, "web")
         migrate("web", others[0], witness)
     witness.assert_never_twice()
+
+    last = others[-1]
+    assert admits(last, first)
+    play(last, ["corolistener leave --remove --forget --yes"])
+    assert not admits(last, first)
+    assert not list(last.path("/etc/pki").rglob("*.pem"))
+    play(last, ["systemctl restart libvirtd", "virsh list"])
