@@ -23,6 +23,7 @@ LISTINGS = frozenset(
         "config log",
         "incident list",
         "journal list",
+        "hooks list",
     )
 )
 EVERY_S = 1.0
