@@ -46,7 +46,7 @@ def arguments(parser: Parser) -> None:
     pull.add_argument("--settings", action="store_true", help="with --from: replace this node's settings by those of that node")
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
-    revert = verbs.add_parser("revert", help="a kept version again, with a new version number, on every node")
+    revert = verbs.add_parser("revert", help="restore a kept version on every node, under a new version number")
     revert.add_argument("version", metavar="VERSION", type=_version)
     keygen = verbs.add_parser("keygen", help="make the key that nodes recognise each other by in `config pull`")
     how = keygen.add_mutually_exclusive_group()

@@ -30,12 +30,12 @@ UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 def arguments(parser: Parser) -> None:
     """[--since TIME] [--until TIME] [--vm NAME] [--node NODE] [--code CODE] [--details] [--json] [--follow | --all]"""
     parser.add_argument("--since", metavar="TIME", type=moment, help=f"events from then on: {TIME}")
-    parser.add_argument("--until", metavar="TIME", type=moment, help="events before that")
+    parser.add_argument("--until", metavar="TIME", type=moment, help="events before this time")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events of this node or about it: id or name")
     parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
     parser.add_argument("--details", action="store_true", help="also each action with its reason, and each change of state")
-    parser.add_argument("--json", action="store_true", help="for programs: an object a line; keys are stable")
+    parser.add_argument("--json", action="store_true", help="for programs: one object per line; keys are stable")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--follow", action="store_true", help="show new events as they come, until Ctrl-C")
     which.add_argument("--all", action="store_true", help="also ask the other nodes, and show the events of all by time")

@@ -13,7 +13,9 @@ def arguments(parser: Parser) -> None:
     """NODE, --confirm, --test"""
     one = parser.add_mutually_exclusive_group(required=True)
     one.add_argument("node", metavar="NODE", nargs="?", help="id or name of a lost node: its fence agents switch it off now")
-    confirm = one.add_argument("--confirm", metavar="NODE", help="this node is off, or runs no VM: look first")
+    confirm = one.add_argument(
+        "--confirm", metavar="NODE", help="confirm that this node is off or runs no VM; check that first"
+    )
     test = one.add_argument("--test", metavar="NODE", help="ask this node's fence agents for its state, and do nothing to it")
     waiting.arguments(parser, confirm, test)
 

@@ -44,7 +44,7 @@ JOINING = 16
 def arguments(parser: Parser) -> None:
     """--dry-run, --yes, --timeout"""
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
-    parser.add_argument("--yes", action="store_true", help="ask nothing: take the usual answers")
+    parser.add_argument("--yes", action="store_true", help="ask no questions: use the defaults")
     waiting.limit(parser)
 
 

@@ -25,7 +25,7 @@ def arguments(parser: Parser) -> None:
     add.add_argument("addresses", metavar="ADDRESS", nargs="+", type=_addresses, help=words)
     add.add_argument("--id", type=_id, help="the nodeid of a single node; the lowest free one from 2 if left out")
     _facts(add)
-    edit = verbs.add_parser("edit", help="change what is given of a node")
+    edit = verbs.add_parser("edit", help="change the name, address or other values of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
     _facts(edit)
     remove = verbs.add_parser("remove", help="take a node that is not a member out of the nodelist")

@@ -24,7 +24,7 @@ def arguments(parser: Parser) -> None:
     """FILE [--redact|--no-redact] [--json]"""
     parser.add_argument("file", metavar="FILE", help="the journal, as corolistener saved it")
     redaction(parser)
-    parser.add_argument("--json", action="store_true", help="for programs: an object a step; keys are stable")
+    parser.add_argument("--json", action="store_true", help="for programs: one object per step; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

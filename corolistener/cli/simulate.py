@@ -51,20 +51,18 @@ WORDS = {
 
 def arguments(parser: Parser) -> None:
     """FILE, or --seed N [--nodes N] [--vms N] [--hours H]; [--redact|--no-redact] [--json]"""
-    file = parser.add_argument("file", metavar="FILE", nargs="?", help="a story: its reason, commands, and what is to follow")
-    parser.add_argument("--seed", type=_whole, metavar="N", help="draw a cluster and its misfortunes from this number")
+    file = parser.add_argument("file", metavar="FILE", nargs="?", help="a story: its reason, commands, and expected output")
+    parser.add_argument("--seed", type=_whole, metavar="N", help="generate a random cluster and its faults from this number")
     nodes = parser.add_argument(
-        "--nodes", type=_nodes, metavar="N", help=f"with --seed: so many nodes, {NODES_LEAST} to {NODES_MOST}"
+        "--nodes", type=_nodes, metavar="N", help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}"
     )
-    vms = parser.add_argument(
-        "--vms", type=_vms, metavar="N", help=f"with --seed: so many VMs at most, 1 to {VMS_MOST}; else none"
-    )
+    vms = parser.add_argument("--vms", type=_vms, metavar="N", help=f"with --seed: most VMs, 1 to {VMS_MOST}; else none")
     hours = parser.add_argument(
-        "--hours", type=_hours, metavar="H", help="with --seed: so long do the faults last; else a minute"
+        "--hours", type=_hours, metavar="H", help="with --seed: how long the faults last; one minute by default"
     )
     exclude(parser, file, nodes, vms, hours)
     redaction(parser)
-    parser.add_argument("--json", action="store_true", help="for programs: an object a line; keys are stable")
+    parser.add_argument("--json", action="store_true", help="for programs: one object per line; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -18,7 +18,7 @@ WISHES = ("priority", "order", "together", "apart", "nodes", "manage")
 def arguments(parser: Parser) -> None:
     """The verbs below `vm`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
-    listed = verbs.add_parser("list", help="every VM: where, how, and what is not as it should be")
+    listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
     shape = listed.add_mutually_exclusive_group()
     shape.add_argument("--json", action="store_true", help="for programs; keys are stable")
     shape.add_argument("--names", action="store_true", help="only the names, one on each line")
@@ -29,7 +29,7 @@ def arguments(parser: Parser) -> None:
     start.add_argument("--on", metavar="NODE", help="on this node; else where it was")
     waiting.arguments(start)
     stop = _named(verbs, "stop", "it is shut down, and stays so")
-    stop.add_argument("--force", action="store_true", help="its own system is not asked")
+    stop.add_argument("--force", action="store_true", help="do not ask the guest to shut down")
     waiting.arguments(stop)
     for action, text in (("migrate", "it goes to another node without being stopped"), ("relocate", "it is stopped here and")):
         move = _named(verbs, action, text if action == "migrate" else f"{text} started on another node")
@@ -51,7 +51,7 @@ def _policy(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--together", type=_groups, metavar="GROUP,...", help="groups it shares a node with; '' for none")
     parser.add_argument("--apart", type=_groups, metavar="GROUP,...", help="groups it shares no node with; '' for none")
     parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|any", help="where it may run")
-    parser.add_argument("--manage", choices=("yes", "no"), help="whether it is cared for at all")
+    parser.add_argument("--manage", choices=("yes", "no"), help="whether the cluster manages it")
 
 
 def _rank(text: str) -> int:

@@ -30,8 +30,8 @@ Look = Callable[[Client], Seen]
 
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
     """--wait, --no-wait, --timeout. `instead`: arguments with which there is nothing to wait for."""
-    wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until it is done (usual)")
-    at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return as soon as it is begun")
+    wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until it is done (the default)")
+    at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return as soon as it has started")
     timeout = limit(parser)
     exclude(parser, at_once, wait, timeout)
     for each in instead:

@@ -93,7 +93,12 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
             return f"{action} without leave"
         if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
             continue
-        if row is None or row.node != s.me or row.frozen or not replication.firm(s, row.vm.name, replication.stable(s)):
+        if (
+            row is None
+            or row.node != s.me
+            or row.frozen
+            or not replication.is_committed(s, row.vm.name, replication.committed(s))
+        ):
             return f"{action}, placed {row}"
         if bool(row.to) != isinstance(action, MigrateVm):
             return f"{action}, and the vm moves: {row}"

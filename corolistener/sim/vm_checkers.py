@@ -400,7 +400,7 @@ class VmChecker:
 
     def _stable_for_good(self, node: NodeId, s: State) -> None:
         """A committed version is on the disks of a majority, and all versions committed later were made from it."""
-        upto = replication.stable(s)
+        upto = replication.committed(s)
         if upto < 0:
             self.sure.pop(node, None)
             return

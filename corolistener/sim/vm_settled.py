@@ -23,8 +23,8 @@ def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> 
     for node, s in states.items():
         if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
             return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
-        if replication.stable(s) != first.version.index and not world.machines[node].memory.full:
-            return f"node {node}: stable up to {replication.stable(s)} of {first.version}"
+        if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
+            return f"node {node}: stable up to {replication.committed(s)} of {first.version}"
         mine = s.instances
         if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
             return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"

@@ -10,7 +10,7 @@ from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
-from corolistener.core.vms.targets import aim
+from corolistener.core.vms.targets import target_of
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 ME = NodeId(1)
@@ -32,7 +32,7 @@ def vanish(instances: Instances, how: str) -> None:
 
 
 def wanted(instance: Instance) -> Target:
-    return aim(instance, Placed(VM, ME, 3), ME, True, False, True, True)
+    return target_of(instance, Placed(VM, ME, 3), ME, True, False, True, True)
 
 
 @pytest.mark.parametrize("how", ["look", "list"])

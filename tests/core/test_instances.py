@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.vms.instance import CRASHES_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
-from corolistener.core.vms.targets import aim
+from corolistener.core.vms.targets import target_of
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 ME, OTHER = NodeId(1), NodeId(2)
@@ -33,7 +33,7 @@ def instance(state: VmState | None = None, generation: int = 0, **facts: Any) ->
 
 
 @pytest.mark.parametrize(
-    ("what", "placed", "may_run_vms", "held", "firm", "due", "wanted"),
+    ("what", "placed", "may_run_vms", "held", "committed", "due", "wanted"),
     [
         # without a lease every instance is suspended, whatever the ledger contains
         (instance(RUNNING, 3), HERE, False, False, True, True, Target.SUSPEND),
@@ -75,9 +75,9 @@ def instance(state: VmState | None = None, generation: int = 0, **facts: Any) ->
     ],
 )
 def test_aim(
-    what: Instance, placed: Placed | None, may_run_vms: bool, held: bool, firm: bool, due: bool, wanted: Target
+    what: Instance, placed: Placed | None, may_run_vms: bool, held: bool, committed: bool, due: bool, wanted: Target
 ) -> None:
-    assert aim(what, placed, ME, may_run_vms, held, firm, due) is wanted
+    assert target_of(what, placed, ME, may_run_vms, held, committed, due) is wanted
 
 
 @pytest.mark.parametrize(
@@ -264,7 +264,7 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
     ],
 )
 def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, other: Report | None, wanted: Target) -> None:
-    assert aim(what, placed, ME, may_run_vms=True, held=False, firm=True, due=True, other=other) is wanted
+    assert target_of(what, placed, ME, may_run_vms=True, held=False, committed=True, due=True, other=other) is wanted
 
 
 def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:

@@ -48,4 +48,4 @@ def test_stable_is_what_a_majority_has_on_disk(said: list[tuple[int, int, bool]]
         replication.heartbeat_delivered(s, NodeId(node), replace(VERSION, index=index, opener="us" if ours else "another"))
         here = sorted((ack.index for ack in s.replica.acks.values() if ack.opener == "us"), reverse=True)
         furthest = max([furthest, *here[expected // 2 : expected // 2 + 1]])
-        assert replication.stable(s) == furthest
+        assert replication.committed(s) == furthest

@@ -55,10 +55,10 @@ SEEDS_MOST = 25
 NODES, VMS = (2, 5), 8
 
 _stable, _write, _deadline_ms, _aim, _toward = (
-    replication.stable,
+    replication.committed,
     replication._write,
     evidence.deadline_ms,
-    targets.aim,
+    targets.target_of,
     Instance._toward,
 )
 _reconcile, _reported, _owed = adoption.reconcile, adoption._reported, proofs.owed
@@ -209,9 +209,9 @@ def _unsaid(core: Core, config: Config) -> None:
 SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "no proof is needed": [(evidence, "proof", lambda node, known, *_: Proven(node, known.boot, ProofKind.WATCHDOG))],
     "deadlines are short": [(evidence, "deadline_ms", _short)],
-    "delivered is stable": [(replication, "stable", lambda s: s.replica.version.index if s.replica.open else -1)],
+    "delivered is stable": [(replication, "committed", lambda s: s.replica.version.index if s.replica.open else -1)],
     "acknowledged before it is stored": [(replication, "_write", _stored_at_once)],
-    "nothing is suspended": [(targets, "aim", _never_suspended)],
+    "nothing is suspended": [(targets, "target_of", _never_suspended)],
     "the watchdog is always fed": [(watchdog, "suspended", lambda s: True)],
     "stale copies are kept": [(Instance, "_toward", _never_destroyed)],
     "no memory is needed": [(account, "_obstacle", lambda checks, memory_kib, room: None)],
@@ -222,11 +222,11 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (Lease, "confirm", lambda self, now, me, quorum, lease_ms: setattr(self, "ends", Instant(now + lease_ms)))
     ],
     "resumed without a verdict": [
-        (replication, "stable", lambda s: s.replica.version.index),
-        (replication, "firm", lambda s, name, upto: True),
+        (replication, "committed", lambda s: s.replica.version.index),
+        (replication, "is_committed", lambda s, name, upto: True),
         (admission, "admitted", lambda s, upto: True),
     ],
-    "placement and generation are ignored on return": [(targets, "aim", _whatever_is_there)],
+    "placement and generation are ignored on return": [(targets, "target_of", _whatever_is_there)],
     "obligations are the former master's own": [(proofs, "owed", _private_obligations)],
     "a majority is one node": [(replication, "enough", lambda s, nodes: bool(nodes))],
     "the lowest member opens the ledger": [(replication, "_open", _lowest_opens)],
@@ -241,10 +241,10 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (member_reports, "free", lambda s, row, node, lost: node == row.to or _free(s, row, node, lost))
     ],
     "what is just being started is outdated, and its end its user's will": [
-        (targets, "aim", _outdated_in_the_making),
+        (targets, "target_of", _outdated_in_the_making),
         (Instances, "gone", _ended_once_more),
     ],
-    "who gave a vm up goes on trying": [(targets, "aim", _goes_on_trying)],
+    "who gave a vm up goes on trying": [(targets, "target_of", _goes_on_trying)],
     "what has half arrived is resumed": [(migration, "_left", _half_resumed)],
     "a lease is shorter than a reformation": [
         (Lease, "confirm", lambda self, now, me, quorum, lease_ms: _confirm(self, now, me, quorum, 1500))

@@ -21,7 +21,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms.instance import Instance, Operation
-from corolistener.core.vms.targets import aim
+from corolistener.core.vms.targets import target_of
 from corolistener.ids import NodeId, Ticket, VmName
 
 HERE = Path(__file__).parent
@@ -56,10 +56,14 @@ INSTANCES = {
     "exhausted": Instance(VM, exhausted=GENERATION),
 }
 NODES = {
-    "This node has no lease.": {"may_run_vms": False, "held": False, "firm": True},
-    "This node has a lease, and was not readmitted yet after an absence.": {"may_run_vms": True, "held": True, "firm": True},
-    "This node has a lease, and the placement is not committed.": {"may_run_vms": True, "held": False, "firm": False},
-    "This node has a lease, and the placement is committed.": {"may_run_vms": True, "held": False, "firm": True},
+    "This node has no lease.": {"may_run_vms": False, "held": False, "committed": True},
+    "This node has a lease, and was not readmitted yet after an absence.": {
+        "may_run_vms": True,
+        "held": True,
+        "committed": True,
+    },
+    "This node has a lease, and the placement is not committed.": {"may_run_vms": True, "held": False, "committed": False},
+    "This node has a lease, and the placement is committed.": {"may_run_vms": True, "held": False, "committed": True},
 }
 
 
@@ -67,7 +71,7 @@ def targets() -> str:
     parts = []
     for node, facts in NODES.items():
         cells = [
-            [name, *(aim(instance, placed, ME, due=True, **facts).value for placed in PLACEMENTS.values())]
+            [name, *(target_of(instance, placed, ME, due=True, **facts).value for placed in PLACEMENTS.values())]
             for name, instance in INSTANCES.items()
         ]
         parts.append(_drawn(node, ["instance", *PLACEMENTS], cells))

@@ -45,7 +45,7 @@ def end(s: FencingScope, now: Instant) -> None:
     if not s.role.acting or s.config.care.disallowed is Unreconciled.HOLD:
         s.fencing.unreconciled.clear()
         return
-    if not s.group.settled or replication.stable(s) < 0:
+    if not s.group.settled or replication.committed(s) < 0:
         return
     late = [node for node in s.group.present if s.group.peers[node].disallowed and outdated(s, node)]
     s.fencing.unreconciled = {node: s.fencing.unreconciled.get(node, now) for node in late}

@@ -12,7 +12,7 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 class Replica:
     """This node's replica of the ledger. `open`: changes delivered in this view apply to it.
     `changed`: the index in this term at which each VM's row last changed. `acks`: the version that each member reported as
-    stored on its disk. `stored`: the version on this node's disk. `reached`: see `replication.stable`."""
+    stored on its disk. `stored`: the version on this node's disk. `reached`: see `replication.committed`."""
 
     ledger: Ledger = field(default_factory=Ledger)
     version: Version = Version()

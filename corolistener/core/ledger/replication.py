@@ -56,7 +56,7 @@ def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
 
 
-def stable(s: LedgerScope) -> int:
+def committed(s: LedgerScope) -> int:
     """Return the committed index in this term; -1 if not even the term's opening is committed."""
     return s.replica.reached
 
@@ -105,7 +105,7 @@ def votes_changed(s: LedgerScope, fact: VotesChanged, now: Instant) -> None:
     count(s)
 
 
-def firm(s: LedgerScope, name: VmName, upto: int) -> bool:
+def is_committed(s: LedgerScope, name: VmName, upto: int) -> bool:
     """Return True if this VM's row is committed. `upto`: the committed index in this term."""
     return upto >= s.replica.changed.get(name, 0)
 
@@ -202,17 +202,17 @@ def propose(s: LedgerScope, rows: Rows) -> None:
 
 def may_propose(s: LedgerScope) -> bool:
     """Return True if the term's opening is committed: then every later majority knows this term and opens a higher one."""
-    return s.role.acting and s.group.settled and not s.replica.proposing and stable(s) >= 0
+    return s.role.acting and s.group.settled and not s.replica.proposing and committed(s) >= 0
 
 
 def keep(s: LedgerScope, now: Instant) -> None:
     """Open a term if this node must do so, exchange definitions, and write changes that are not on the disk."""
     _open(s, now)
-    _shelve(s, now)
+    _exchange_definitions(s, now)
     _write(s, now)
 
 
-def _shelve(s: LedgerScope, now: Instant) -> None:
+def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     """Send definitions to the members, and request those that rows name and this node does not have."""
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:

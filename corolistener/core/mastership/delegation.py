@@ -23,7 +23,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if not s.role.acting or not service.had or service.found or s.replica.ledger.panic is not None:
         delegation.reported = frozenset()
         return
-    if not s.replica.open or replication.stable(s) < s.replica.version.index:
+    if not s.replica.open or replication.committed(s) < s.replica.version.index:
         return  # a proof counts when it is committed
     owed = _owed(s)
     before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)

@@ -140,7 +140,7 @@ def waits(s: MastershipScope) -> list[Instant]:
 def proven(s: MastershipScope, node: NodeId) -> bool:
     """Return whether a committed proof shows that a lost node runs nothing any more."""
     kept = s.replica.ledger.proven(node) is not None and not presence.here(s, node)
-    return kept and replication.stable(s) >= s.replica.version.index
+    return kept and replication.committed(s) >= s.replica.version.index
 
 
 def cleared(s: MastershipScope, now: Instant) -> bool:
@@ -306,7 +306,7 @@ def _reconciled(s: MastershipScope, node: NodeId) -> bool:
         return False
     if not s.group.peers[node].inventory.instances:
         return True
-    return not eviction.outdated(s, node) and replication.stable(s) >= 0
+    return not eviction.outdated(s, node) and replication.committed(s) >= 0
 
 
 def _leave(s: MastershipScope, now: Instant) -> None:

@@ -20,7 +20,7 @@ def may_last_ms(known: Known) -> int:
 def believed(s: MastershipScope) -> None:
     """Accept a longer time only once the committed ledger has it, because the other nodes wait for the time they know."""
     longest = may_last_ms(admission.announced(s))
-    if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.stable(s)):
+    if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed(s)):
         s.role.serves_ms = longest
 
 

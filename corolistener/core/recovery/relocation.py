@@ -38,7 +38,7 @@ def _dismissed(s: RecoveryScope) -> Rows:
     Until then, its votes count. Only one node is removed at a time, after all earlier changes are committed. So every majority
     before the change has a node in common with every majority after it.
     """
-    if replication.stable(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
+    if replication.committed(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
         return EMPTY
     listed = {entry.id for entry in s.in_force.nodes}
     for node in sorted(s.replica.ledger.known.keys() - listed):

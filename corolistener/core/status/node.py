@@ -190,7 +190,7 @@ def _ledger(s: StatusScope) -> LedgerStatus:
         version=replica.version,
         stored=replica.stored,
         open=replica.open,
-        stable=replication.stable(s) >= replica.version.index,
+        stable=replication.committed(s) >= replica.version.index,
         placements=len(replica.ledger.placements),
         doubt=replica.doubt,
         owner=replica.ledger.cluster,

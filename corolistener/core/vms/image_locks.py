@@ -10,7 +10,7 @@ from corolistener.ids import VmName
 def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if this leaving node must destroy the instance now, so that other nodes can lock the image and start the VM.
     They start it only if its placement is committed. Until then the instance stays."""
-    return _would_lock(s, name, instance) and replication.firm(s, name, replication.stable(s))
+    return _would_lock(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
 
 
 def leaves_locks(s: VmsScope) -> bool:

@@ -288,9 +288,9 @@ class Instance:
         self.exhausted = self.crashes = self.failures = self.pauses = self.elsewhere = 0
         self.why, self.retry_at, self.again_at = "", Instant(0), Instant(0)
 
-    def next(self, aim: Target, generation: int, now: Instant) -> Operation | None:
-        """Return the next operation toward `aim`, None if there is none now. `generation`: that of the placement."""
-        operation = self._toward(aim, generation)
+    def next(self, target: Target, generation: int, now: Instant) -> Operation | None:
+        """Return the next operation toward `target`, None if there is none now. `generation`: that of the placement."""
+        operation = self._toward(target, generation)
         if self.ticket is not None:
             # Suspend and destroy do not wait for the operation in flight, because the VM must not run. All others wait.
             return (
@@ -298,14 +298,14 @@ class Instance:
                 if operation in (Operation.SUSPEND, Operation.DESTROY) and self.operation not in (operation, Operation.DESTROY)
                 else None
             )
-        if aim is Target.END and self.asked_at is not None and self.state is not None:
+        if target is Target.END and self.asked_at is not None and self.state is not None:
             return Operation.DESTROY if now >= self.asked_at + SHUT_DOWN_MS and now >= self.retry_at else None
-        if aim is Target.RUN and operation is not Operation.MARK and now < self.again_at:
+        if target is Target.RUN and operation is not Operation.MARK and now < self.again_at:
             return None
         return operation if operation is not None and (now >= self.retry_at or operation is not self.operation) else None
 
-    def _toward(self, aim: Target, generation: int) -> Operation | None:
-        match aim, self.state:
+    def _toward(self, target: Target, generation: int) -> Operation | None:
+        match target, self.state:
             case Target.KEEP, None | VmState.SUSPENDED if self.doubt:
                 return Operation.SUSPEND  # confirms that it does not run
             case Target.SUSPEND | Target.KEEP, _ if self.notes:

@@ -102,7 +102,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     instances = s.instances
     if not s.config.care.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
         return
-    may_run, upto = admission.may_run_vms(s, now), replication.stable(s)
+    may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     ready = admission.admitted(s, upto)
     instances.since = None if may_run else instances.since if instances.since is not None else now
     if not may_run:
@@ -187,12 +187,16 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions) -> Target:
     """Return the target that follows from the placement. First record whether the instance is rogue or is given up."""
     held, other = s.instances.held, _other(s, row)
-    sure = given.may_run and replication.firm(s, name if row is None else row.vm.name, given.upto) and (given.ready or held)
+    sure = (
+        given.may_run
+        and replication.is_committed(s, name if row is None else row.vm.name, given.upto)
+        and (given.ready or held)
+    )
     if sure and row is not None:
         if not held and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
         troubles.troubled(s, instance, row)
-    return targets.aim(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
+    return targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
 
 
 def _by_departure(

@@ -29,7 +29,7 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
 
     An instance with our label was managed. Only a committed change makes it foreign: until then another node may start its VM.
     """
-    ledger, upto = s.replica.ledger, replication.stable(s)
+    ledger, upto = s.replica.ledger, replication.committed(s)
     row = ledger.placements.get(name)
     if row is not None and instance.state is None and not row.vm.is_same(instance.vm.uuid):
         instance.becomes(row.vm)
@@ -37,7 +37,7 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
         instance.foreign = False
         return
     stranger = bool(instance.unmanaged) or row is not None
-    free = instance.foreign or not instance.generation or (sure and upto >= 0 and replication.firm(s, name, upto))
+    free = instance.foreign or not instance.generation or (sure and upto >= 0 and replication.is_committed(s, name, upto))
     instance.foreign = stranger and free
 
 

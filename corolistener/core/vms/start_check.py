@@ -43,7 +43,7 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
         return "this node was without a lease, and is not admitted again yet"
     if row.frozen:
         return f"{name} is frozen: it {row.frozen}"
-    if not replication.firm(s, name, replication.stable(s)):
+    if not replication.is_committed(s, name, replication.committed(s)):
         return f"where {name} belongs is not on the disks of a majority yet"
     if instance is not None and row.node == s.me and instance.exhausted == row.generation:
         return f"this node has given {name} up, and another one may be starting it"

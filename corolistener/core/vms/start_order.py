@@ -27,7 +27,7 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether only other VMs can delay the start of this VM."""
     name = row.vm.name
-    return _wanted(row) and replication.firm(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
+    return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
 def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:

@@ -6,33 +6,33 @@ from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.ids import NodeId
 
 
-def aim(
+def target_of(
     instance: Instance,
     placed: Placed | None,
     me: NodeId,
     may_run_vms: bool,
     held: bool,
-    firm: bool,
+    committed: bool,
     due: bool,
     other: Report | None = None,
 ) -> Target:
     """Return the target of an instance whose VM has the placement `placed`.
 
-    `may_run_vms`: this node has a lease. `held`: it has lost a lease since it was last admitted. `firm`: the placement is
+    `may_run_vms`: this node has a lease. `held`: it has lost a lease since it was last admitted. `committed`: the placement is
     committed in an open ledger. Other placements start, resume and destroy nothing. `due`: the VM may be started now.
     `other`: the report of the other side of a migration.
     """
-    here = firm and placed is not None and placed.node == me
+    here = committed and placed is not None and placed.node == me
     if not may_run_vms or (instance.rogue and (not here or placed is None or placed.to)):
         return Target.SUSPEND
-    if firm and placed is not None and me not in placed.holders:
+    if committed and placed is not None and me not in placed.holders:
         # The instance is outdated: suspend it first, then destroy it.
         return Target.DESTROY if instance.quiet else Target.SUSPEND
     if held:
         return Target.SUSPEND
     if instance.stopping and instance.state is not None:
         return Target.END
-    if not firm or placed is None or placed.frozen:
+    if not committed or placed is None or placed.frozen:
         return Target.KEEP
     if placed.to:
         return moving(instance, placed, me, other)

@@ -73,7 +73,7 @@ def disarm(s: VmsScope) -> bool:
         return True
     if not s.watchdog.declared_off:
         s.watchdog.declared_off = s.out.hello = True
-    elif admission.known(s, replication.stable(s)):
+    elif admission.known(s, replication.committed(s)):
         s.watchdog.disarming = True
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True
