@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from _pytest.runner import runtestprotocol
 
-from lab import audit, host
+from lab import audit, host, texts
 from lab.cluster import CHECKOUT, Cluster, cannot, live, tails
 from lab.waiting import unrest
 
@@ -19,6 +19,10 @@ TOKEN_MS = 2000
 BUILD_LIMIT_S = 900  # building the package usually takes a minute
 NEWER = "99.0"
 BEFORE, BROKEN = pytest.StashKey[set[str]](), pytest.StashKey[set[str]]()
+
+# With corosync's default, the idle tokens of four clusters use a whole processor, at real-time priority. scripts/bench and
+# scripts/demo keep the default.
+texts.idle_rotations = 3
 
 
 @pytest.fixture(scope="session")

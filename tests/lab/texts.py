@@ -67,9 +67,14 @@ class Listed(Protocol):
     def prio(self) -> int | None: ...
 
 
+idle_rotations: int | None = None
+"""How often the token circulates after the last message before corosync holds it. None: corosync's default of 30."""
+
+
 def timers(token: int, coefficient: int, join: int | None, consensus: int | None) -> str:
     """Return the totem timers (ms) as lines."""
     values = {"token": token, "token_coefficient": coefficient, "join": join, "consensus": consensus}
+    values["seqno_unchanged_const"] = idle_rotations
     return "".join(f"\t{key}: {value}\n" for key, value in values.items() if value is not None)
 
 
