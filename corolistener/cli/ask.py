@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 CHANGE_SILENCE_S = 60.0
 """Timeout in seconds for a change. The change may wait for a slow disk on one node. The daemon's own timeout is shorter."""
 NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECASE | re.ASCII)
-"""A node given by its id, as outputs call a node without a name."""
+"""Matches a node id such as `n4` or `node 4`. Outputs use this form for a node without a name."""
 
 
 def load(config: str | None) -> Settings:
@@ -53,7 +53,7 @@ def request(
 
 
 def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any]:
-    """Request a change of corosync.conf, and print its progress, its result and what to beware of. Returns the answer.
+    """Request a change of corosync.conf, and print its progress, its result and warnings. Returns the answer.
 
     Raises ConfigError, ClientError, RequestRefused.
     """
@@ -98,7 +98,7 @@ def _session(config: str | None, open_session: Callable[[str], Client]) -> Clien
             session = open_session(directory)
         except ClientError:
             if os.path.exists(f"{directory}/{CLIENT}"):
-                raise  # there is a daemon, and it is not for this user
+                raise  # a daemon runs, but this user may not connect to it
             raise error from None
         complain(f"{error}; asking the daemon that runs with the last good settings")
         return session
@@ -111,7 +111,7 @@ def tell_panic(status: dict[str, Any]) -> None:
 
 
 def tell_state(status: dict[str, Any], as_json: bool) -> None:
-    """Print the lines that outputs about the cluster begin with. A panic is told on stderr, and with JSON everything is."""
+    """Print the warnings about a panic and a missing quorum. The panic goes to stderr; with JSON, both warnings do."""
     tell_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
@@ -121,14 +121,14 @@ def tell_state(status: dict[str, Any], as_json: bool) -> None:
 
 
 def node_id(config: str | None, node: str, lost: bool = False) -> int:
-    """The id of a node, as `node_ids` returns it."""
+    """Return the id of a node, as `node_ids` returns it."""
     return node_ids(config, [node], lost)[0]
 
 
 def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
     """The ids of nodes given as the user writes them (see `meant`), without duplicates. Raises RequestRefused.
 
-    `lost`: nodes that are not in the nodelist any more are meant, too, if the cluster still remembers them.
+    `lost`: also accept nodes that are no longer in the nodelist, if the cluster still remembers them.
     """
     with reader(config) as daemon:
         status = daemon.status()
@@ -163,7 +163,7 @@ def _whole(text: str) -> bool:
 
 
 def node_names(config: str | None) -> dict[int, str]:
-    """What the nodes are called, by id."""
+    """Return the display names of the nodes, by id."""
     with reader(config) as daemon:
         return vm_words.names_of(daemon.status()["nodes"])
 
@@ -172,7 +172,7 @@ def node_names(config: str | None) -> dict[int, str]:
 
 
 def vms(daemon: Client, **which: Any) -> dict[str, Any]:
-    """The daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
+    """Return the daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
     answer = page = daemon.request("vms", which)
     while page["more"] is not None:
         page = daemon.request("vms", {**which, "after": page["more"]})
@@ -181,13 +181,13 @@ def vms(daemon: Client, **which: Any) -> dict[str, Any]:
 
 
 def find_vm(daemon: Client, name: str) -> dict[str, Any] | None:
-    """What the daemon knows about one VM; None if it is not managed."""
+    """Return the daemon's record of one VM; None if the VM is not managed."""
     found = daemon.request("vms", {"names": [name]})["vms"]
     return dict(found[0]) if found else None
 
 
 def vm(config: str | None, name: str) -> dict[str, Any]:
-    """What the daemon knows about a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
+    """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
     with reader(config) as daemon:
         found = find_vm(daemon, name)
         if found is not None:

@@ -1,7 +1,7 @@
 """Check the settings, corosync.conf, this machine, corosync and the other nodes for mistakes, before they cause a failure.
 
 Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. Exit status 1 if there
-is an error. All checks run at once, and none may take longer than a second, because what they ask may hang.
+is an error. All checks run at once, and each has a timeout of one second, because a disk or a program may hang.
 """
 
 import argparse
@@ -48,13 +48,13 @@ UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/syst
 
 
 def arguments(parser: Parser) -> None:
-    """--json"""
+    """Add the argument --json."""
     parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there is an error, else 0."""
-    # Without a quorum, most other findings follow from that: it comes first.
+    # A missing quorum is shown first, because it causes most other findings.
     found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
         print(json.dumps([dataclasses.asdict(finding) for finding in found], indent=2))
@@ -93,7 +93,7 @@ def findings(config: str | None) -> Iterator[Finding]:
 
 
 def _places(found: Found) -> list[Check]:
-    """One check for each directory that the daemon writes to, because each may be on a disk of its own."""
+    """Return one check for each directory that the daemon writes to, because each may be on a disk of its own."""
     return [
         Check("room", partial(check_host.room, what, path), f"the disk of {path}", grave=True)
         for what, path in check_host.places(found).items()
@@ -132,7 +132,7 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
 
 
 def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Return what corosync says, and the finding about corosync itself."""
+    """Return corosync's state, and the finding about corosync itself."""
     try:
         ring = asked.result(max(0.0, end - time.monotonic()))
     except TimeoutError:
@@ -168,7 +168,7 @@ def _node(found: Found) -> Iterator[Finding]:
 def _startable(found: Found) -> Iterator[Finding]:
     """Check that corosync itself accepts its file on this machine."""
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
-        return  # another check says so
+        return  # another check reports this
     if why := objection(found.document.to_bytes()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with it: {why}", found.document.path)
 
@@ -186,7 +186,7 @@ def _address(found: Found) -> Iterator[Finding]:
 
 
 def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
-    """Check that the cloud IP is only where the daemon holds it. `status`: the daemon's; None if it does not run."""
+    """Check that no device has the cloud IP unless the daemon holds it there. `status` is None if the daemon does not run."""
     address, told = found.settings.address, (status or {}).get("address") or {}
     if address is None:
         return
@@ -213,7 +213,8 @@ def _service(found: Found) -> Iterator[Finding]:
 
 
 def _database(found: Found) -> Iterator[Finding]:
-    """Check the service's PostgreSQL server. Its unit must not start it with the machine: it could be a second primary."""
+    """Check the service's PostgreSQL server. systemd must not start the server at boot, because it could be a second
+    primary."""
     database = found.settings.database
     if database.directory is None:
         return
@@ -227,7 +228,8 @@ def _database(found: Found) -> Iterator[Finding]:
 
 
 def _starters(directory: str, unit: str | None) -> dict[str, str]:
-    """The units that may start the server at boot, and how to prevent it. Debian does so unless its own file says `manual`."""
+    """Return the units that may start the server at boot, each with a remedy. Debian starts it unless start.conf has
+    `manual`."""
     version, name = Path("/", directory).parts[-2:]
     own = {unit.removesuffix(".service"): f"`systemctl disable {unit}`"} if unit is not None else {}
     file = f"/etc/postgresql/{version}/{name}/start.conf"
@@ -375,7 +377,7 @@ WITH_RING = (
     Check("ports", ports.look, "the other nodes"),
     Check("lease", check_ring.times),
 )
-"""The checks that need what corosync says."""
+"""The checks that need data from the running corosync."""
 HERE = (
     Check("corosync version", check_ring.program, "the program"),
     Check("names", check_ring.names, "the resolver"),

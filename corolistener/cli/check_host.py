@@ -1,4 +1,4 @@
-"""The checks of this machine: room and write access, units of systemd, and whether it is virtual."""
+"""The checks of this machine: free space and write access, units of systemd, and whether it is virtual."""
 
 import array
 import contextlib
@@ -19,7 +19,8 @@ from corolistener.effects.virtual import virtual
 
 PATIENCE_S = 0.8
 NEEDED, LITTLE = 1 << 20, 64 << 20
-"""Bytes that must be free: for a few versions of corosync.conf, or of the ledger. With less than LITTLE it may soon be full."""
+"""Free bytes that a few versions of corosync.conf or the ledger need, and the free bytes below which a disk may soon be
+full."""
 UNIT, COROSYNC = "corolistener.service", "corosync.service"
 SYSTEMD = Path("/run/systemd/system")
 """This directory exists if systemd runs."""
@@ -28,7 +29,7 @@ GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
 
 
 def places(found: Found) -> dict[str, str]:
-    """The directories that the daemon writes to, by purpose."""
+    """Return the directories that the daemon writes to, by purpose."""
     settings = found.settings
     return {
         "corosync.conf": os.path.dirname(os.path.realpath(settings.cluster.corosync_conf)),
@@ -40,7 +41,7 @@ def places(found: Found) -> dict[str, str]:
 
 def room(what: str, path: str, found: Found) -> Iterator[Finding]:
     """Check that files can be written to a directory. Only root can check more than its free space."""
-    if not os.path.isdir(path):  # the daemon makes it, or another check reports it
+    if not os.path.isdir(path):  # the daemon creates the directory, or another check reports it
         return
     look = os.statvfs(path)
     free = look.f_bavail * look.f_frsize
@@ -54,7 +55,7 @@ def room(what: str, path: str, found: Found) -> Iterator[Finding]:
 
 
 def _unwritable(path: str) -> str:
-    """Why a file of NEEDED bytes cannot be written, "" if it can."""
+    """Return the reason why a file of NEEDED bytes cannot be written, "" if it can."""
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-check-") as file:
             os.posix_fallocate(file.fileno(), 0, NEEDED)
@@ -79,14 +80,14 @@ def replaceable(found: Found) -> Iterator[Finding]:
 
 
 def machine(found: Found) -> Iterator[Finding]:
-    """Report a virtual machine. With VMs on it, the check of its watchdog says what that means."""
+    """Report that this node is a virtual machine. If the node has a hypervisor, the watchdog check reports this instead."""
     if found.settings.vms.uri is None and virtual():
         text = "this node is a virtual machine: never suspend it or move it while it runs, because its clock then stands still"
         yield Finding(NOTE, "machine", text)
 
 
 def units(found: Found) -> Iterator[Finding]:
-    """Check the units as systemd has loaded them: they start at boot, and in the order that the shipped unit says."""
+    """Check the units as systemd has loaded them: they start at boot, and in the order of the shipped unit file."""
     program = shutil.which("systemctl")
     if program is None or not SYSTEMD.is_dir():
         return
@@ -97,7 +98,7 @@ def units(found: Found) -> Iterator[Finding]:
 
 
 def enabled(unit: str) -> bool:
-    """Return whether systemd starts this unit with the machine. `enabled-runtime`: because a generator has decided it."""
+    """Return whether systemd starts this unit at boot. This includes the state `enabled-runtime`, which a generator sets."""
     try:
         done = subprocess.run(
             ["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=PATIENCE_S, check=False
@@ -115,7 +116,7 @@ def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
         name = unit.get("Id", "")
         if unit.get("LoadState") not in ("loaded", None):
             yield Finding(WARNING, "systemd", f"{name} is {unit['LoadState']}: install the unit")
-        elif name == UNIT and unit.get("UnitFileState") == "disabled":  # it also starts corosync
+        elif name == UNIT and unit.get("UnitFileState") == "disabled":  # this unit also starts corosync
             yield Finding(WARNING, "systemd", f"{name} does not start at boot: systemctl enable {name}")
         elif unit.get("NeedDaemonReload") == "yes":
             yield Finding(WARNING, "systemd", f"{name} was changed on disk: systemctl daemon-reload")

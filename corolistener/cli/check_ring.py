@@ -1,4 +1,4 @@
-"""The checks of corosync: votes, versions, timers, names, known faults, and what other nodes say of their files and clocks."""
+"""The checks of corosync: votes, versions, timers, names, known faults, and the files and clocks of other nodes."""
 
 import gzip
 import shutil
@@ -27,10 +27,10 @@ PATIENCE_S = 0.8
 CONSENSUS_PERCENT = 120
 """corosync's default: consensus is 120 % of token."""
 CLOCK_S = 2.0
-"""Clocks that differ by less are normal, and harm nothing."""
+"""Maximum clock difference between nodes in seconds. A smaller difference is normal and harmless."""
 KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.")
 MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-35092": (3, 2, 0)}
-"""Faults with which one packet ends corosync or worse, and the first version without them."""
+"""Vulnerabilities with which one packet can crash corosync or do more harm, each with the first version that fixes it."""
 CHANGES = Path("/usr/share/doc/corosync/changelog.Debian.gz")
 HOSTS = Path("/etc/hosts")
 ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
@@ -38,13 +38,13 @@ ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
 
 
 def ask() -> Ring:
-    """Return what corosync on this node says. Blocks if it hangs. Raises CsError."""
+    """Return the cmap keys and the votes of corosync on this node. Blocks if corosync hangs. Raises CsError."""
     with Cmap() as cmap:
         values = {key: value for prefix in KEYS for key, value in cmap.iterate(prefix)}
     try:
         with VoteQuorum() as voting:
             info = voting.getinfo(0)
-    except CsError:  # another provider of quorum, which the check of corosync.conf reports
+    except CsError:  # corosync uses another quorum provider; the check of corosync.conf reports this
         return Ring(values)
     return Ring(values, Votes(Flag.QUORATE in info.flags, info.total_votes, info.quorum))
 
@@ -83,7 +83,7 @@ def versions(found: Found) -> Iterator[Finding]:
 
 
 def _running(found: Found) -> dict[int, object]:
-    """The config_version in use on each joined node, by node id. Empty if corosync does not run here."""
+    """Return the config_version in use on each joined node, by node id. Empty if corosync does not run here."""
     prefix = "runtime.members."
     running = {}
     for key, value in found.ring.values.items() if found.ring is not None else ():
@@ -94,7 +94,7 @@ def _running(found: Found) -> dict[int, object]:
 
 
 def others(found: Found) -> Iterator[Finding]:
-    """Ask the daemons of the other nodes: whether one has a newer corosync.conf, another key, or another time."""
+    """Check whether another node has a newer corosync.conf, a different key or a different time, by asking its daemon."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
     cluster = found.settings.cluster
@@ -163,7 +163,7 @@ def _outage(settings: Settings) -> str:
 
 
 def _timers(found: Found) -> tuple[int, int, str]:
-    """(token in ms, consensus in ms, source). Both times are 0 if they are unknown."""
+    """Return (token in ms, consensus in ms, source). Both times are 0 if they are unknown."""
     values = [found.said(f"runtime.config.totem.{name}") for name in ("token", "consensus")]
     if isinstance(values[0], int) and isinstance(values[1], int):
         return values[0], values[1], "corosync"
@@ -174,7 +174,7 @@ def _timers(found: Found) -> tuple[int, int, str]:
 
 
 def program(found: Found) -> Iterator[Finding]:
-    """Check that the corosync that is installed has no known fault with which a packet could end it."""
+    """Check that the installed corosync has no known vulnerability with which a packet can crash it."""
     path = corosync_check.program()
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")
@@ -188,8 +188,8 @@ def program(found: Found) -> Iterator[Finding]:
 
 
 def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Finding:
-    """The finding about a version. `changes`: what its package says about its own changes, because distributions mend faults
-    without a new version. `authentic`: only nodes with the key can send packets to corosync."""
+    """Return the finding about a corosync version. `changes`: the package's changelog, because distributions fix faults without
+    a new version. `authentic`: only nodes with the key can send packets to corosync."""
     shown = ".".join(map(str, version))
     if version < corosync_check.LEAST:
         return Finding(
@@ -206,7 +206,7 @@ def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Fin
 
 
 def _changes() -> str:
-    """The changes that the installed package lists, "" if there is no list."""
+    """Return the changelog of the installed package; "" if it has no changelog."""
     try:
         return gzip.decompress(CHANGES.read_bytes()).decode("utf-8", "replace")
     except (OSError, EOFError):
@@ -238,7 +238,7 @@ def names(found: Found) -> Iterator[Finding]:
 
 
 def _devices(found: Found) -> list[str]:
-    """The machines that fence agents talk to."""
+    """Return the machines that fence agents talk to."""
     nodes = found.facts.nodes if found.facts is not None else ()
     return [
         value.replace("{node}", str(node.nodeid)).replace("{name}", node.name)

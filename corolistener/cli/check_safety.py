@@ -118,7 +118,8 @@ def certificates(qemu_conf: str) -> str:
 
 
 def _programs(settings: Settings) -> Iterator[Said]:
-    """Check the files that the daemon, corosync and libvirt run or read as root. Reading the settings checks their file."""
+    """Check the files that the daemon, corosync and libvirt run or read as root. The settings file is checked when it is
+    read."""
     package = Path(corolistener.__file__).resolve().parent
     problems = trust.objections([*settings.programs(), HOOK, str(package), settings.cluster.corosync_conf])
     for problem in problems:

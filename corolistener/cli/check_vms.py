@@ -24,7 +24,7 @@ PROC = Path("/proc")
 
 
 def checks(found: Found) -> list[Check]:
-    """The checks, none without a hypervisor. Each directory of the shared storage has its own, because any of them may hang."""
+    """Return the checks; [] without a hypervisor. Each shared storage directory has its own check, because each may hang."""
     if found.settings.vms.uri is None:
         return []
     declared = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
@@ -63,7 +63,7 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
 
 
 def needs(found: Found) -> Iterator[Finding]:
-    """Check that this node has what VMs need, and that each VM could start on another node. The daemon knows both."""
+    """Check that this node meets the needs of VMs, and that each VM could start on another node. The daemon knows both."""
     try:
         with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
             me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
@@ -91,13 +91,13 @@ def _hook(found: Found) -> Iterator[Finding]:
 
 
 def _hypervisors() -> dict[str, float]:
-    """The running daemons of libvirt, and when they started, in seconds since 1970."""
+    """Return the running daemons of libvirt, and when they started, in seconds since 1970."""
     found = {}
     boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
     for process in PROC.glob("[0-9]*"):
         try:
             name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(")")
-        except OSError:  # it has ended
+        except OSError:  # the process has ended
             continue
         if name in HYPERVISORS:
             found[name] = boot + int(rest.split()[19]) / os.sysconf("SC_CLK_TCK")

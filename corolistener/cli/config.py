@@ -29,7 +29,7 @@ TEXT_MOST = 512 * 1024
 
 
 def arguments(parser: Parser) -> None:
-    """The verbs below `config`."""
+    """Add the subcommands of `config`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     show = verbs.add_parser("show", help="print the file, or a kept version of it")
     show.add_argument("version", metavar="VERSION", nargs="?", type=_version)
@@ -96,7 +96,7 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _present(versions: "Versions") -> bytes:
-    """The file in use, also if it cannot be parsed; b"" if it cannot be read. Complains if it cannot be used."""
+    """Return the text of corosync.conf, even if it is invalid; b"" if it cannot be read. Prints an error in both cases."""
     try:
         versions.present()
     except ConfigError as error:
@@ -108,7 +108,7 @@ def _present(versions: "Versions") -> bytes:
 
 
 def _listed(versions: "Versions") -> "list[Version]":
-    """The kept versions and the file in use. Complains if that file cannot be used, and leaves it out."""
+    """Return the kept versions and the file in use. If that file is unusable, print an error and omit the file."""
     try:
         versions.present()
     except ConfigError as error:
@@ -141,7 +141,7 @@ def _log(args: argparse.Namespace) -> int:
 
 
 def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
-    """The rollbacks, by the versions that they undid. Only a daemon knows a rollback that is not done yet."""
+    """Return the rollbacks, by the versions that they undid. Only a daemon knows a rollback that is not done yet."""
     found: dict[int, dict[str, Any]] = {
         each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}
         for each in versions.undone()
@@ -153,7 +153,8 @@ def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, di
 
 
 def _pull(args: argparse.Namespace) -> int:
-    """Return 0 even if no node answers, because all nodes may be starting together. With --from, no answer means 1."""
+    """Fetch corosync.conf from the other nodes, and return the exit status. If no node answers, the status is 0, because all
+    nodes may be starting together; with --from it is 1."""
     from corolistener.daemon.settings import PATH
     from corolistener.effects.keys import AUTHKEY
     from corolistener.effects.pull import Pull, Pulled, pull

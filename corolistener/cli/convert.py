@@ -18,7 +18,7 @@ BYTES_MOST = 1 << 22
 
 
 def arguments(parser: Parser) -> None:
-    """FILE, --only, --json"""
+    """Add the arguments FILE, --only, --json."""
     parser.add_argument("file", metavar="FILE", help="usually /etc/cluster/cluster.conf; - is standard input")
     form = parser.add_mutually_exclusive_group()
     form.add_argument("--only", choices=("corosync", "settings"), help="print one file; the notes go to standard error")
@@ -26,7 +26,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises ConfigError if the file cannot be read or converted."""
+    """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
     converted = convert(_read(args.file), args.file)
     if args.json:
         print(json.dumps(converted._asdict(), indent=2))

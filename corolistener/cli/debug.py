@@ -8,13 +8,13 @@ from corolistener.daemon.log_levels import LEVELS, ROOMS
 
 
 def arguments(parser: Parser) -> None:
-    """ROOM LEVEL"""
+    """Add the arguments ROOM LEVEL."""
     parser.add_argument("room", metavar="ROOM", choices=ROOMS, help="; ".join(f"{room}: {ROOMS[room]}" for room in ROOMS))
     parser.add_argument("level", metavar="LEVEL", choices=LEVELS, help=f"{', '.join(LEVELS)}; info is usual")
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises RequestRefused, ClientError."""
+    """Set the log level and return 0. Raises RequestRefused, ClientError."""
     ask.request(args.config, "debug", {"room": args.room, "level": args.level})
     print(f"{args.room} logs at level {args.level} on this node")
     return 0

@@ -7,7 +7,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """NODE, --dry-run, --wait"""
+    """Add the arguments NODE, --dry-run, --wait."""
     parser.add_argument("node", metavar="NODE", help="id or name of a member")
     dry = parser.add_argument("--dry-run", action="store_true", help="show where its VMs would go, and change nothing")
     waiting.arguments(parser, dry)

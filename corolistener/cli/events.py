@@ -20,7 +20,7 @@ PAGE = 1000
 FIRST = 10
 """How many earlier events --follow shows without --since."""
 OVERLAP = 1000
-"""Events of several nodes can become visible in another order than that of their ids. So --follow reads the last ids again."""
+"""Number of ids that --follow reads again, because events of several nodes can become visible out of the order of their ids."""
 FOLLOW_S = 1.0
 TIME = "a time in UTC such as 2026-01-31T17:30, or how long ago: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")
@@ -42,7 +42,7 @@ def arguments(parser: Parser) -> None:
 
 
 def moment(text: str) -> datetime:
-    """The type of an option TIME."""
+    """Parse the value of an option TIME."""
     try:
         if ago := AGO.fullmatch(text):
             return datetime.now(UTC) - timedelta(**{UNITS[ago[2]]: int(ago[1])})
@@ -54,7 +54,7 @@ def moment(text: str) -> datetime:
 
 
 def code(text: str) -> str:
-    """The type of the option CODE."""
+    """Check and return the value of the option CODE."""
     if text not in CATALOGUE:
         raise argparse.ArgumentTypeError(f"unknown code {text!r}{nearest(text, CATALOGUE) or '; see corolistener-log(7)'}")
     return text
@@ -85,7 +85,7 @@ def run(args: argparse.Namespace) -> int:
 def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
     """Return the events of all nodes by time, and whether they are complete. Prints which are missing.
 
-    A node whose clock differs from the one here gets the times of this one, so that a cause comes before its effect.
+    The times of other nodes are converted to this node's clock, so that a cause comes before its effect.
     """
     found = stores.everywhere(Newest(wanted))
     missing = found.missing + [f"{who}: only the newest ones; a shorter time or a filter shows all" for who in found.shortened]

@@ -7,7 +7,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """N"""
+    """Add the argument N."""
     parser.add_argument("votes", metavar="N", type=votes.number, help="at least the votes that are present")
 
 

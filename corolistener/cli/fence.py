@@ -10,7 +10,7 @@ from corolistener.ids import NodeId
 
 
 def arguments(parser: Parser) -> None:
-    """NODE, --confirm, --test"""
+    """Add the arguments NODE, --confirm, --test."""
     one = parser.add_mutually_exclusive_group(required=True)
     one.add_argument("node", metavar="NODE", nargs="?", help="id or name of a lost node: its fence agents switch it off now")
     confirm = one.add_argument(

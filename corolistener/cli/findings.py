@@ -1,4 +1,5 @@
-"""The findings of `check`, and how its checks run: all at once, each in a thread of its own, because what it asks may hang."""
+"""The findings of `check`, and the runner of its checks. All checks run at once, each in its own thread, because any may
+hang."""
 
 import dataclasses
 import subprocess
@@ -15,7 +16,7 @@ from corolistener.effects.detached import started
 from corolistener.errors import CorolistenerError
 
 OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
-"""note: worth knowing, and no mistake. warning: works, but is probably a mistake."""
+"""The levels of findings. A note is only information. A warning means that something works, but is probably a mistake."""
 SILENT = "no answer within a second"
 T = TypeVar("T")
 
@@ -44,7 +45,7 @@ class Votes(NamedTuple):
 
 
 class Ring(NamedTuple):
-    """What corosync on this node says: its keys in cmap, and the votes (None if votequorum does not run)."""
+    """The state of corosync on this node: its keys in cmap, and the votes (None if votequorum does not run)."""
 
     values: Mapping[str, object]
     votes: Votes | None = None
@@ -61,12 +62,13 @@ class Found:
     ring: Ring | None = None
 
     def said(self, key: str) -> object:
-        """The value of a key of corosync, None if corosync does not answer or has no such key."""
+        """Return the value of a key of corosync, None if corosync does not answer or has no such key."""
         return None if self.ring is None else self.ring.values.get(key)
 
 
 class Check(NamedTuple):
-    """A check. `topic`: begins its lines. `grave`: if it hangs, that is an error. `asks`: what hangs then, in words."""
+    """One check. `topic`: the prefix of its lines. `asks`: the component named after a timeout. `grave`: a timeout is an
+    error."""
 
     topic: str
     look: Callable[[Found], Iterable[Finding]]
@@ -75,12 +77,12 @@ class Check(NamedTuple):
 
 
 def within(end: float, function: Callable[[], T]) -> T:
-    """The function's result. Raises TimeoutError if there is none at `end` (time.monotonic), or what the function raises."""
+    """Return the function's result. Raises the function's exceptions, or TimeoutError at the time `end` (time.monotonic)."""
     return started(function).result(max(0.0, end - time.monotonic()))
 
 
 def run_all(checks: Sequence[Check], found: Found, end: float) -> Callable[[], Iterator[Finding]]:
-    """Start all checks. The result yields their findings in order, and at `end` reports those that have not ended."""
+    """Start all checks. The returned function yields their findings in order, and reports checks that still run at `end`."""
     running = [(check, started(partial(_looked, check, found))) for check in checks]
 
     def findings() -> Iterator[Finding]:
@@ -98,7 +100,7 @@ def _silent(check: Check) -> Finding:
 
 
 def _looked(check: Check, found: Found) -> list[Finding]:
-    """The findings of one check. If it could not look, that is a finding too."""
+    """Run one check and return its findings. A failure of the check itself is also a finding."""
     findings: list[Finding] = []
     try:
         findings.extend(check.look(found))

@@ -33,33 +33,34 @@ PLACES = {
 }
 """Where the shipped files belong below /etc. They are installed if systemd runs."""
 PACKAGED = "/usr/lib"
-"""The Debian package installs them here. A copy in /etc would hide the files of later versions."""
+"""The directory in which the Debian package installs the shipped files. A copy in /etc would hide the files of later
+versions."""
 UNTOUCHED = "corosync goes on running"
 HINT = "`corolistener status` and `corolistener check` say more"
 VERSION_S = 30.0
 JOINING = 16
-"""For how many nodes a printed token is good."""
+"""The number of nodes that can join with one printed token."""
 
 
 def arguments(parser: Parser) -> None:
-    """--dry-run, --yes, --timeout"""
+    """Add the arguments --dry-run, --yes, --timeout."""
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
     parser.add_argument("--yes", action="store_true", help="ask no questions: use the defaults")
     waiting.limit(parser)
 
 
 def settings_file(args: argparse.Namespace) -> Path:
-    """The path of the settings, which may be missing."""
+    """Return the path of the settings, which may be missing."""
     return Path(args.config or PATH)
 
 
 def settings(args: argparse.Namespace) -> Settings:
-    """The settings of this machine, or the defaults if there is no file yet. Raises ConfigError."""
+    """Return the settings of this machine, or the defaults if there is no file yet. Raises ConfigError."""
     return settings_module.load(str(path)) if (path := settings_file(args)).exists() else Settings()
 
 
 def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | None:
-    """The new settings file with these values, by table and key; None if the present file stays.
+    """Return the new settings file with these values, by table and key; None if the present file stays.
 
     Raises RequestRefused if the present file would have to change.
     """
@@ -73,7 +74,7 @@ def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | 
 
 
 def _with_values(text: str, values: Mapping[tuple[str, str], Any]) -> str:
-    """The shipped settings with these values in place of the lines `#key = ...`."""
+    """Return the shipped settings with these values in place of the lines `#key = ...`."""
     for (table, key), value in values.items():
         pattern = re.compile(rf"(^\[{table}\]\n(?:(?!\[).*\n)*?)#{key} = .*$", re.MULTILINE)
         line = f"{key} = {json.dumps(value, ensure_ascii=False)}"
@@ -84,7 +85,7 @@ def _with_values(text: str, values: Mapping[tuple[str, str], Any]) -> str:
 
 
 def write_settings(args: argparse.Namespace, text: bytes | None) -> None:
-    """Write a new settings file; None: the present one stays. Raises EffectError, ConfigError if a value is not valid."""
+    """Write a new settings file, unless `text` is None. Raises EffectError, or ConfigError if a value is not valid."""
     path = settings_file(args)
     if text is not None:
         try:
@@ -97,22 +98,22 @@ def write_settings(args: argparse.Namespace, text: bytes | None) -> None:
 
 
 def key_paths(found: Settings) -> tuple[Path, Path]:
-    """Where the shared key may be. corosync's own comes last."""
+    """Return the possible paths of the shared key. The path of corosync's own key is last."""
     return Path(found.cluster.key_file), keys.AUTHKEY
 
 
 def has_key(found: Settings) -> bool:
-    """Whether this machine has a key that the nodes share."""
+    """Return whether this machine has a key that the nodes share."""
     return any(path.exists() for path in key_paths(found))
 
 
 def set_up(args: argparse.Namespace, found: Settings) -> bool:
-    """Whether this machine has what corolistener needs beside corosync.conf: settings and a key."""
+    """Return whether this machine has settings and a key, which corolistener needs in addition to corosync.conf."""
     return settings_file(args).exists() and has_key(found)
 
 
 def cluster_here(conf: Path) -> Facts | None:
-    """The cluster in this machine's corosync.conf, None if there is none, or only the distribution's. Raises ConfigError."""
+    """Return the facts of corosync.conf; None if the file is missing or is the distribution's default. Raises ConfigError."""
     try:
         facts = read_facts(parse(Versions(conf).read(), str(conf)))
     except MissingError:
@@ -124,14 +125,14 @@ def cluster_here(conf: Path) -> Facts | None:
 
 
 def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
-    """The refusal for a machine that is in another cluster."""
+    """Return the refusal for a machine that is in another cluster."""
     why = f"{conf} is that of cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
     mend = "`corolistener leave --remove --forget` takes this machine out of it"
     return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
 
 
 def corosync_version() -> str:
-    """The version of the installed corosync. Raises RequestRefused if it is missing or too old."""
+    """Return the version of the installed corosync. Raises RequestRefused if it is missing or too old."""
     try:
         version = corosync_check.version(VERSION_S)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -147,7 +148,7 @@ def corosync_version() -> str:
 
 
 def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
-    """Show what will be done, and return whether to go on. Only a terminal is asked, and only without --yes."""
+    """Print the plan, and return whether to continue. The user is asked only on a terminal, and only without --yes."""
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
     if args.dry_run or args.yes or not terminal():
         return not args.dry_run
@@ -155,12 +156,12 @@ def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
 
 
 def terminal() -> bool:
-    """Whether there is somebody who can answer questions."""
+    """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
 def vms_plan() -> list[str]:
-    """What `carry_out` does only on a machine that has VMs to manage, one line each."""
+    """Return one line for each step that `carry_out` does only on a machine with VMs to manage."""
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
         f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
@@ -168,7 +169,7 @@ def vms_plan() -> list[str]:
 
 
 def start_plan(vms: bool, corosync: bool = True) -> list[str]:
-    """What `carry_out` does after its steps, one line each. `vms`: this machine has VMs to manage."""
+    """Return one line for each action of `carry_out` that follows its `steps`. `vms`: this machine has VMs to manage."""
     lines = vms_plan() if vms else []
     if not units.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
@@ -182,7 +183,7 @@ def start_plan(vms: bool, corosync: bool = True) -> list[str]:
 
 
 def unpackaged() -> dict[Path, Path]:
-    """Place in /etc -> shipped file, for each one that no Debian package has installed."""
+    """Return the shipped files that no Debian package has installed, by their target path in /etc."""
     return {Path("/etc", place): Path(shipped(name)) for name, place in PLACES.items() if not Path(PACKAGED, place).exists()}
 
 
@@ -243,8 +244,8 @@ def _after_vms(new_hook: bool) -> None:
 
 
 def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
-    """Wait until node `me` takes part in the cluster; with `others`, also until another member is there. Then show what
-    `check` finds. Returns the exit status. `hopeless` returns why waiting is useless, or nothing."""
+    """Wait until node `me` takes part in the cluster; with `others`, also until another member is there. Then show the findings
+    of `check`. Returns the exit status. `hopeless` returns why waiting is useless, or an empty text."""
 
     def judge(status: dict[str, Any]) -> Seen:
         seen = judged(status, cluster, me, others)
@@ -256,21 +257,21 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
 
     if status := until(args, judge, HINT):
         return status
-    # They do not change the exit status: the node runs, and some of them end when the other nodes have joined.
+    # Findings do not change the exit status: the node runs, and some findings disappear when the other nodes have joined.
     wrong = [f"  {each}" for each in check.findings(args.config) if each.level in (WARNING, ERROR)]
     print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
     return 0
 
 
 def _silent_ring(args: argparse.Namespace) -> str:
-    """Which ports of the ring do not answer, in words that follow a state; "" if there is none."""
+    """Return a suffix for the progress line that names the ring ports that do not answer; "" if all answer."""
     document = corosync_conf(args)
     silent = ports.silent_ring(document, read_facts(document)).values()
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
 
 
 def corosync_conf(args: argparse.Namespace) -> Document:
-    """This machine's corosync.conf. Raises ConfigError."""
+    """Return this machine's corosync.conf. Raises ConfigError."""
     conf = settings(args).cluster.corosync_conf
     return parse(Versions(conf).read(), conf)
 
@@ -291,7 +292,7 @@ def _look(config: str | None, judge: Callable[[dict[str, Any]], Seen]) -> Seen:
 
 
 def _by_hand(first: str) -> str:
-    """What the operator must do if there is no systemd."""
+    """Return the instructions for a manual start; "" if systemd runs."""
     return "" if units.systemd() else f": {first}, then `corolistener run`, because systemd does not run here"
 
 
@@ -306,7 +307,7 @@ def tell_join(args: argparse.Namespace) -> None:
 
 
 def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
-    """How far the start is, by the daemon's status."""
+    """Return the progress of the start, derived from the daemon's status."""
     if (status["cluster"], status["node"]["id"]) != (cluster, me):
         return Seen(f"corosync and corolistener run with an earlier corosync.conf{_by_hand('restart corosync')}")
     members = [node["id"] for node in status["nodes"] if node["member"]]

@@ -1,4 +1,4 @@
-"""Texts for people about the past, which `why` and `incident` share."""
+"""Formats past events for people. `why` and `incident` share these functions."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -7,17 +7,17 @@ from corolistener.daemon.catalogue import CATALOGUE
 
 
 def when(time: datetime | str) -> str:
-    """A time in UTC, to the second, as the options --at and --since accept it."""
+    """Return a time in UTC, to the second, as the options --at and --since accept it."""
     return f"{(time if isinstance(time, str) else time.isoformat())[:19]}Z"
 
 
 def seconds(ms: int) -> str:
-    """A time in a column: ` +3.250 s`."""
+    """Format a time for a table column: ` +3.250 s`."""
     return f"{ms / 1000:+8.3f} s"
 
 
 def meaning(code: str) -> str:
-    """What follows a log line with this code; '' for a code of a newer version."""
+    """Return the meaning of a code as a suffix for its log line; '' for a code of a newer version."""
     return f": {CATALOGUE[code].meaning}" if code in CATALOGUE else ""
 
 

@@ -1,4 +1,4 @@
-"""`hooks list` and `hooks run`: the hooks of the manager as the settings name them, and a call like the daemon's."""
+"""`hooks list` shows the manager's hooks from the settings. `hooks run` calls a hook in the same way as the daemon."""
 
 import argparse
 import json
@@ -18,7 +18,8 @@ COPYING = ("follow", "rejoin")
 
 
 class Hook(NamedTuple):
-    """`program`: None if the hook is not used; `setting` switches it on. The first of `verbs` is the default of `hooks run`."""
+    """A hook of the manager. `program` is None if the hook is not used. `setting` is the setting that enables the hook. The
+    first of `verbs` is the default of `hooks run`."""
 
     program: str | None
     setting: str
@@ -37,7 +38,7 @@ def called(settings: Settings) -> dict[str, Hook]:
 
 
 def arguments(verbs: Any) -> None:
-    """Add the verbs to those below `hooks`."""
+    """Add the subcommands `list` and `run` to `hooks`."""
     listed = verbs.add_parser("list", help="the hooks of the manager, and whether they can be run")
     listed.add_argument("--json", action="store_true", help="for programs; keys are stable")
     listed.set_defaults(perform=_list)
@@ -101,7 +102,7 @@ def _run(args: argparse.Namespace) -> int:
         print(*(f"  {name}={shlex.quote(value)}" for name, value in variables.items()), sep="\n")
         print(f"standard input: {stdin}", end="")
         return 0
-    # Not by the effect: the operator wants to see the output while the hook runs, and to end it with Ctrl-C.
+    # Run the hook directly, not through the effect, so that the operator sees its output at once and can use Ctrl-C.
     words, environment = (hook.program, verb), programs.ENVIRONMENT | variables
     try:
         code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode

@@ -25,7 +25,7 @@ MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where coroliste
 
 
 def arguments(parser: Parser) -> None:
-    """The verbs below `hooks`."""
+    """Add the subcommands of `hooks`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     hook_calls.arguments(verbs)
     for action, text in (
@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def install(settings: Settings, directory: Path) -> bool:
-    """Put the hook in its place, and say so. Returns whether it is new there, and libvirt must be restarted to find it.
+    """Install libvirt's hook and print the result. Return True if the hook is new: libvirt must then be restarted to find it.
 
     Raises ConfigError, RequestRefused.
     """
@@ -89,7 +89,7 @@ def _link(place: Path) -> None:
 
 
 def filled(settings: Settings) -> str:
-    """The text of the shipped hook with the paths of this installation. Raises ConfigError."""
+    """Return the text of the shipped hook with the paths of this installation. Raises ConfigError."""
     path = shipped_hook("libvirt/qemu")
     try:
         text = Path(path).read_text(encoding="utf-8")
@@ -111,7 +111,7 @@ def filled(settings: Settings) -> str:
 
 
 def _found(place: Path) -> str | None:
-    """The text of the present hook; None if there is none, "" if it is not text, and so not our file."""
+    """Return the text of the installed hook; None if it is missing; "" for a binary file, which cannot be our hook."""
     try:
         return place.read_text(encoding="utf-8")
     except FileNotFoundError:

@@ -32,12 +32,12 @@ AGAIN = "`corolistener import` again continues from here"
 
 
 def arguments(parser: Parser) -> None:
-    """--dry-run, --yes, --timeout"""
+    """Add the arguments --dry-run, --yes, --timeout."""
     founding.arguments(parser)
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; then this machine is as it was."""
+    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; after an error, this machine is unchanged."""
     found = founding.settings(args)
     conf = Path(found.cluster.corosync_conf)
     facts, me = _cluster(conf)
@@ -57,7 +57,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def look_for_rivals() -> None:
-    """Raise RequestRefused if another program on this machine has VMs in its care. Warn of addresses that Pacemaker holds."""
+    """Raise RequestRefused if another program on this machine manages VMs. Warn of addresses that Pacemaker holds."""
     for rival in rivals():
         raise RequestRefused("other-manager", str(rival))
     for address, resource in addresses().items():
@@ -66,7 +66,7 @@ def look_for_rivals() -> None:
 
 
 def arrived(status: dict[str, Any], others: bool) -> Seen:
-    """Judge whether this node's daemon takes part; with `others`, also whether it has found another one."""
+    """Return the progress of this node's join. It ends when the node is a member; with `others`, a second member is needed."""
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
         return Seen(f"corolistener runs on node {me}, and has not found the others yet")
@@ -74,7 +74,7 @@ def arrived(status: dict[str, Any], others: bool) -> Seen:
 
 
 def _cluster(conf: Path) -> tuple[Facts, NodeId]:
-    """The cluster of this machine, and its node id. Raises RequestRefused if there is none."""
+    """Return the cluster of this machine, and its node id. Raises RequestRefused if there is none."""
     facts = founding.cluster_here(conf)
     if facts is None:
         raise RequestRefused("no-cluster", f"{conf} names no cluster to take over: `corolistener init` makes a new one")
@@ -89,7 +89,7 @@ def _imported(conf: Path, me: NodeId) -> tuple[Document, list[str]]:
 
 
 def _status(args: argparse.Namespace) -> dict[str, Any] | None:
-    """The status of the daemon here, None if it does not run."""
+    """Return the status of the daemon here, None if it does not run."""
     with contextlib.suppress(ClientError), ask.reader(args.config) as daemon:
         return daemon.status()
     return None
@@ -112,7 +112,7 @@ def _plan(args: argparse.Namespace, found: Settings) -> Sequence[str]:
 
 
 def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
-    """The changes of corosync.conf."""
+    """Return the lines of the plan that describe the changes of corosync.conf."""
     if not changes:
         return []
     when = f"when corolistener runs on all {len(facts.nodes)} nodes, change {conf} on all of them in one transaction:"
@@ -137,7 +137,7 @@ def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
         founding.tell_join(args)
     if status := founding.until(args, _everywhere, AGAIN):
         return status
-    document, changes = _imported(conf, me)  # it may have changed while the others joined
+    document, changes = _imported(conf, me)  # the file may have changed while the other nodes joined
     if changes:
         ask.change(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
     if changes and PROXMOX.exists():

@@ -23,7 +23,7 @@ from corolistener.errors import EffectError, RequestRefused
 
 Frame = dict[str, Any]
 SPARE_MS = 5000
-"""How much longer than an incident the time is for which nodes are asked: they noticed it at different times."""
+"""Milliseconds added to an incident's duration when events are requested, because the nodes noticed it at different times."""
 SAME_MS = 100
 """Equal entries of several nodes within this time are shown in one line."""
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
@@ -31,7 +31,7 @@ NONE = "no incident is recorded"
 
 
 def arguments(parser: Parser) -> None:
-    """last, list, show ID; each with [--json]"""
+    """Add the subcommands last, list, show ID; each with [--json]."""
     actions = parser.add_subparsers(dest="action", metavar="last|list|show", required=True)
     actions.add_parser("last", help="show the newest incident")
     actions.add_parser("list", help="list the incidents, oldest first")
@@ -129,7 +129,7 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
             yield ms, f"{who} is in a quorum again"
         elif code == "role" and fields["role"] == "master":
             yield ms, f"{who} is master"
-        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # then there is no database
+        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # without a `moved` hook there is no database
             yield ms, f"{who} {DUTIES[code]}"
 
 
@@ -180,7 +180,7 @@ def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
 
 def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
     """Yield a line for each entry. Equal entries share a line, unless that would change the order of a node's entries. The
-    first warning with a code has its meaning."""
+    first warning with each code also shows the meaning of the code."""
     lines: list[tuple[Frame, list[int], str]] = []
     of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
     for step in steps:

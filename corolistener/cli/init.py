@@ -1,7 +1,7 @@
 """Make this machine the first node of a new cluster, and show how the others join.
 
-What is not given is asked on a terminal. If this machine has a cluster already, no file is changed, and the line for the others
-is shown again.
+On a terminal, the user is asked for missing options. If this machine has a cluster already, no file is changed, and the join
+command for the other nodes is shown again.
 """
 
 import argparse
@@ -31,7 +31,7 @@ CLUSTER = "VMmanager"
 
 
 def arguments(parser: Parser) -> None:
-    """One option for each question, and how to go on."""
+    """Add one option for each question, and --dry-run, --yes and --timeout."""
     parser.add_argument("--name", help=f"the cluster's name; {CLUSTER} if left out")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the address that follows the master, or none")
@@ -48,7 +48,7 @@ def arguments(parser: Parser) -> None:
 
 
 class Wanted(NamedTuple):
-    """The answers. `settings`: (table, key) -> value; they are written into the settings file."""
+    """The user's answers. `settings`: the values for the settings file, by (table, key)."""
 
     cluster: str
     addresses: tuple[str, ...]
@@ -77,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
-    """This machine has a cluster: start what does not run, and show the line for the others."""
+    """Handle a machine that is already in a cluster: start the stopped units, and print the join command."""
     if node_here(present.nodes) is None or args.name not in (None, present.cluster_name):
         raise founding.other_cluster(Path(found.cluster.corosync_conf), present)
     if not founding.set_up(args, found):
@@ -92,7 +92,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
 
 
 def _finish(args: argparse.Namespace, facts: Facts) -> int:
-    """Wait until this node runs, and print the line for the others."""
+    """Wait until this node runs, and print the join command for the other nodes."""
     me = node_here(facts.nodes)
     assert me is not None, "the caller has looked"
     if status := founding.wait(args, facts.cluster_name, me, others=False):
@@ -105,7 +105,7 @@ def _finish(args: argparse.Namespace, facts: Facts) -> int:
 
 
 def _wanted(args: argparse.Namespace) -> Wanted:
-    """Take the options, and ask for the rest on a terminal. Raises RequestRefused for what cannot work."""
+    """Read the options, and ask for missing values on a terminal. Raises RequestRefused for an unusable value."""
     asks = founding.terminal() and not args.yes
 
     def answer(name: str, question: str, usual: str) -> str:
@@ -142,7 +142,7 @@ def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> di
 
 
 def _usual(device: str) -> str:
-    """The first address of the bridge, or of this machine; "" if there is none."""
+    """Return the first address of the bridge, or of this machine; "" if there is none."""
     own = sorted(
         (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
         key=lambda each: (each.version, each),
@@ -167,7 +167,7 @@ def _ring(text: str) -> tuple[str, ...]:
 
 
 def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
-    """The settings of the cloud IP. Raises RequestRefused if another machine has it, or the device is missing."""
+    """Return the settings of the cloud IP. Raises RequestRefused if another machine has it, or the device is missing."""
     if text == "none":
         return {}
     try:

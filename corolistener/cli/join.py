@@ -24,7 +24,7 @@ LISTED = "the member may have added this machine to the nodelist: `corolistener 
 
 
 def arguments(parser: Parser) -> None:
-    """The member to ask, the token, and how to go on."""
+    """Add the arguments ADDRESS, --token-file, --address, --dry-run, --yes and --timeout."""
     parser.add_argument("source", metavar="ADDRESS", help="a ring address of a node that runs")
     parser.add_argument(
         "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; otherwise it is asked for, or read from stdin"
@@ -34,7 +34,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; then this machine is as it was."""
+    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; after an error, this machine is unchanged."""
     found = founding.settings(args)
     conf = Path(found.cluster.corosync_conf)
     present = founding.cluster_here(conf)
@@ -56,7 +56,7 @@ def run(args: argparse.Namespace) -> int:
     except BaseException as error:
         if place and place[0] is not None:
             _undo(wanted, place[0])
-        elif not isinstance(error, RequestRefused):  # a refusal says itself what to do
+        elif not isinstance(error, RequestRefused):  # the text of a refusal already contains the remedy
             complain(LISTED.format(socket.gethostname()))
         raise
     facts = founding.cluster_here(conf)
@@ -65,10 +65,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
-    """What to ask for. Takes the token. Raises ConfigError, RequestRefused."""
+    """Read the join token, and return the pull request. Raises ConfigError, RequestRefused."""
     args.token = "" if args.token_file else "-"
     token = config.join_token(args)
-    token_of(token)  # refuses what is no token before anything begins
+    token_of(token)  # refuses a malformed token before anything is changed
     return Pull(
         Path(found.cluster.corosync_conf),
         founding.key_paths(found),
@@ -82,7 +82,7 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
 
 
 def _undo(wanted: Pull, place: NodeId) -> None:
-    """Ask the member to remove this machine from the nodelist, if it has added it. If that fails, say how to do it there."""
+    """Ask the member that added this machine to remove it from the nodelist. If that fails, print the manual command."""
     try:
         ask_removal(wanted, place)
         print(f"node {place} is removed from the nodelist again")
@@ -92,13 +92,13 @@ def _undo(wanted: Pull, place: NodeId) -> None:
 
 
 def _replaced(wanted: Pull) -> tuple[Path, ...]:
-    """The files that `_fetch` may write."""
+    """Return the files that `_fetch` may write."""
     assert wanted.settings is not None
     return (wanted.conf, wanted.settings, *wanted.key_paths)
 
 
 def _follow(args: argparse.Namespace, found: Settings) -> int:
-    """This machine is in the cluster, and only corolistener is missing. On another node, `corolistener import` began this."""
+    """Set up corolistener on a machine that is already in the corosync cluster, after `corolistener import` on another node."""
     import_.look_for_rivals()
     founding.corosync_version()
     plan = [
@@ -120,7 +120,7 @@ def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
 
 
 def _again(args: argparse.Namespace, present: Facts) -> int:
-    """This machine has all files of the cluster: start what does not run, and wait."""
+    """Handle a machine that already has all files of the cluster: start the stopped units, and wait until it is a member."""
     print(f"this machine has the files of cluster {present.cluster_name} already: none is changed")
     if args.dry_run:
         return 0
@@ -140,7 +140,7 @@ def _wait(args: argparse.Namespace, facts: Facts) -> int:
 
 
 def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
-    """What to do if the member's nodelist no longer has this machine; "" if it has, or if the member does not answer."""
+    """Return an error text if the member reports that this machine is no longer in the nodelist; else ""."""
     found, node = founding.settings(args), facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), founding.key_paths(found), found.cluster.pull_port, args.source)
     asked = compare(replace(wanted, timeout_s=ports.PATIENCE_S))
@@ -151,7 +151,7 @@ def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
 
 
 def _ring(text: str) -> tuple[str, ...]:
-    """The addresses of --address. Raises RequestRefused if this machine does not have one of them."""
+    """Return the addresses of --address. Raises RequestRefused if this machine does not have one of them."""
     given, own = [each.strip() for each in text.split(",") if each.strip()], own_addresses()
     for each in given:
         if address_of(each) not in own:
@@ -160,7 +160,8 @@ def _ring(text: str) -> tuple[str, ...]:
 
 
 def _fetch(wanted: Pull) -> NodeId | None:
-    """Pull, and say what was written. Returns this node's id. Raises RequestRefused if no file came."""
+    """Fetch the cluster's files, print the written paths, and return this node's id. Raises RequestRefused if no file
+    arrives."""
     print(f"asking {wanted.source}", flush=True)
     found = pull(wanted)
     if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
@@ -174,7 +175,7 @@ def _fetch(wanted: Pull) -> NodeId | None:
 
 
 def _why(wanted: Pull, found: PullResult) -> str:
-    """Why no file came, and what to do."""
+    """Return the reason why no file arrived, with a remedy."""
     if not found.failures:
         return "; ".join(found.warnings)
     why = found.failures[0][1].removeprefix("refused: ")

@@ -18,7 +18,7 @@ WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated
 
 
 def arguments(parser: Parser) -> None:
-    """save [--redact|--no-redact], list [--json]"""
+    """Add the subcommands save [--redact|--no-redact], list [--json]."""
     actions = parser.add_subparsers(dest="action", metavar="save|list", required=True)
     redaction(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
     listing = actions.add_parser("list", help="list the saved journals, oldest first")
@@ -26,7 +26,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises ConfigError, ClientError, EffectError."""
+    """Save the journal or list the saved journals, and return 0. Raises ConfigError, ClientError, EffectError."""
     if args.action == "save":
         path = ask.request(args.config, "journal-dump", {"secrets": not args.redact})["path"]
         if not path.startswith("/"):  # the daemon sends the reason instead

@@ -398,4 +398,4 @@ OUTPUTS: dict[str, Output] = {
         },
     ),
 }
-"""What each command prints with `--json`."""
+"""The `--json` output of each command."""

@@ -5,8 +5,9 @@ from typing import NamedTuple
 
 
 class Key(NamedTuple):
-    """`type`: a JSON type, `array of TYPE`, or `object of TYPE` if its keys are not fixed; ` or null` may follow. TYPE can be a
-    name in OBJECTS. `codes`: the possible values of a string, with their meanings; newer daemons may send others."""
+    """One JSON key. `type`: a JSON type, `array of TYPE`, or `object of TYPE` if its keys are not fixed; ` or null` may follow.
+    TYPE can be a name in OBJECTS. `codes`: the possible values of a string, with their meanings; newer daemons may send
+    others."""
 
     type: str
     meaning: str
@@ -18,7 +19,7 @@ Keys = dict[str, Key]
 
 
 class Output(NamedTuple):
-    """What a command prints. `like`: it also has all keys of this object in OBJECTS, or ''."""
+    """The JSON output of a command. `like`: the name of an object in OBJECTS whose keys the output also has, or ''."""
 
     form: str
     keys: Keys

@@ -7,7 +7,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """NODE..., --reason, --force"""
+    """Add the arguments NODE..., --reason, --force."""
     parser.add_argument("nodes", metavar="NODE", nargs="+", help="id or name")
     parser.add_argument("--reason", metavar="TEXT", help="for the log of corosync on that node")
     parser.add_argument("--force", action="store_true", help="also if the other nodes lose their quorum")

@@ -24,7 +24,7 @@ from corolistener.ids import NodeId
 
 
 def arguments(parser: Parser) -> None:
-    """--remove, --forget, --force, and how to go on."""
+    """Add the options --remove, --forget, --force, --wait, --no-wait, --dry-run, --yes and --timeout."""
     remove = parser.add_argument("--remove", action="store_true", help="remove it from the nodelist, and do not start it again")
     parser.add_argument(
         "--forget",
@@ -84,7 +84,7 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
-    """The files and directories that belong to the cluster."""
+    """Return the files and directories that belong to the cluster."""
     places = [
         Path(found.cluster.corosync_conf),
         founding.settings_file(args),
@@ -121,7 +121,7 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
 
 
 def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
-    """Leave the ring, and be removed. If the removal fails, start again. Returns the exit status."""
+    """Leave the ring, and with --remove the nodelist. If the removal fails, start the units again. Return the exit status."""
     before = units.observe() if units.systemd() else None
     later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
     if not _shut_down(args):
@@ -163,7 +163,7 @@ def _shut_down(args: argparse.Namespace) -> bool:
 
 
 def _stopped(args: argparse.Namespace) -> Seen:
-    """Judge whether corolistener and corosync have ended here."""
+    """Check whether corolistener and corosync have ended here."""
     with contextlib.suppress(ClientError), ask.reader(args.config):
         return Seen("corolistener is ending")
     try:

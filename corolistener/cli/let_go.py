@@ -6,7 +6,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """[--after-stop]"""
+    """Add the argument [--after-stop]."""
     parser.add_argument(
         "--after-stop", action="store_true", help="only if no next process will take it over: for ExecStopPost="
     )

@@ -23,7 +23,7 @@ QUICK_S = 0.5
 """Timeout in seconds for the finished table. After it, the daemon is asked for its status."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
 HEAD, TAIL = b'{"id":1,"ok":{"table":"', b'"}}'
-"""The request for the finished table, and what surrounds it in the answer. A test compares them with wire/control.py."""
+"""The request for the finished table, and the bytes around it in the answer. A test compares them with wire/control.py."""
 PIECE = 1 << 16
 
 
@@ -63,7 +63,7 @@ def run(as_json: bool, config: str | None) -> int:
 
 
 def _directory(config: str | None) -> str:
-    """The daemon's run directory, even if the settings file is invalid. Raises ConfigError if no daemon answers then."""
+    """Return the daemon's run directory, even if the settings file is invalid. Raises ConfigError if no daemon answers then."""
     try:
         return place.run_directory(config)
     except ConfigError:
@@ -85,7 +85,7 @@ def discard_output() -> None:
 
 
 def _finished(directory: str) -> str:
-    """The table as the daemon in this run directory has made it; "" if it must be made here, from a status."""
+    """Return the table that the daemon in this run directory has formatted; "" if this process must format it from a status."""
     import _socket
 
     answer = b""
@@ -108,7 +108,7 @@ def _finished(directory: str) -> str:
 
 
 def _made_here(directory: str, as_json: bool) -> str:
-    """The list, made from a status. Raises CorolistenerError if neither daemon nor corosync can be reached."""
+    """Return the list, made from a status. Raises CorolistenerError if neither daemon nor corosync can be reached."""
     finish_start()
     status = _status(directory)
     if status["source"] == "daemon" and (status.get("panic") or not status["quorate"]):

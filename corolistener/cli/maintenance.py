@@ -9,7 +9,7 @@ from corolistener.client import Client
 
 
 def arguments(parser: Parser) -> None:
-    """NODE on|off"""
+    """Add the arguments NODE on|off."""
     parser.add_argument("node", metavar="NODE", help="id or name")
     parser.add_argument("state", metavar="on|off", choices=("on", "off"))
     waiting.arguments(parser)

@@ -18,20 +18,20 @@ from corolistener.errors import ConfigError, RequestRefused
 
 MGRCTL_S = 30
 TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
-"""Refusals after which the same call may work."""
+"""Codes of refusals after which a retry may succeed."""
 WAITING = ("manager", "no-room")
-"""The reasons of a VM whose node is proven to run nothing, and that has no new node."""
+"""The `why` codes of a VM that waits for a new node after its old node was proven to run nothing."""
 VALUES = {
     "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
     "name": (r"\S+", "a name without blanks"),
     "priority": (r"[0-9]{1,10}", "a whole number"),
     "replication": (r"on|off", "on or off"),
 }
-"""What the manager may change of a node: the form of each value, as a pattern and in words."""
+"""The values of a node that the manager may change, each with its format as a pattern and as a description."""
 
 
 def arguments(verbs: Any) -> None:
-    """Add the verbs to those below `hooks`."""
+    """Add the subcommands `node-changed` and `relocate` to `hooks`."""
     text = "for the manager: apply a change of one of its nodes to the nodelist"
     changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
     changed.add_argument("change", choices=("add", "edit", "remove"))
@@ -44,7 +44,7 @@ def arguments(verbs: Any) -> None:
 
 
 def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
-    """Return the exit status of `work`, or 75 if the daemon or the manager cannot do their part now."""
+    """Return the exit status of `work`, or 75 if the daemon or the manager is temporarily unavailable."""
     try:
         return work(args)
     except (ClientError, RequestRefused) as error:
@@ -76,7 +76,7 @@ def nodes(mgrctl: str) -> list[dict[str, str]]:
 
 
 def _node_changed(args: argparse.Namespace) -> int:
-    """Request only what differs from the nodelist, so that the manager may repeat a call."""
+    """Apply the manager's change of a node. Only differences from the nodelist are requested, so the call is idempotent."""
     from corolistener.effects.confstore import Versions
 
     settings = ask.load(args.config)
@@ -164,7 +164,7 @@ def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
     """Start a VM on the first host that the cluster accepts. Returns the reason if it still waits."""
     vm = ask.find_vm(daemon, name)
     if vm is None or vm["why"] not in WAITING:
-        return ""  # an operator has started or stopped it since
+        return ""  # an operator has started or stopped the VM in the meantime
     why = f"{name}: every member is blocked in the manager, at its limit, or unknown there by address and name"
     for host in sorted(allowed, key=lambda host: (host.vms, host.id)):
         if host.limit is not None and host.vms >= host.limit:

@@ -12,11 +12,11 @@ from corolistener.errors import CorolistenerError, RequestRefused
 ACTIONS = ("list", "add", "edit", "remove")
 PRIORITY_MOST, NODEID_MOST = 2**31 - 1, 2**32 - 1
 LISTED = ("id", "name", "address", "priority", "replication")
-"""What `node list` shows from corosync.conf. The rest comes from the daemon."""
+"""The columns of `node list` that come from corosync.conf. The other columns come from the daemon."""
 
 
 def arguments(parser: Parser) -> None:
-    """The verbs below `node`."""
+    """Add the subcommands of `node`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     listed = verbs.add_parser("list", help="the nodes, their memory, and whether they get VMs")
     listed.add_argument("--json", action="store_true", help="for programs; keys are stable")
@@ -25,7 +25,7 @@ def arguments(parser: Parser) -> None:
     add.add_argument("addresses", metavar="ADDRESS", nargs="+", type=_addresses, help=words)
     add.add_argument("--id", type=_id, help="the nodeid of a single node; the lowest free one from 2 if left out")
     _facts(add)
-    edit = verbs.add_parser("edit", help="change the name, address or other values of a node")
+    edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
     _facts(edit)
     remove = verbs.add_parser("remove", help="take a node that is not a member out of the nodelist")
@@ -39,7 +39,7 @@ def _facts(parser: argparse.ArgumentParser) -> None:
 
 
 def _addresses(text: str) -> str:
-    """The addresses of one node, separated by commas."""
+    """Return the addresses of one node, separated by commas."""
     return ",".join(_address(each.strip()) for each in text.split(","))
 
 
@@ -84,8 +84,8 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
-    """What the daemon knows about nodes as places for VMs, by id; empty if it does not answer. It also knows nodes that are not
-    in the nodelist any more and may have VMs."""
+    """Return each node's capacity and state for VMs, by id; empty if the daemon does not answer. The result includes nodes that
+    are no longer in the nodelist and may have VMs."""
     try:
         with ask.reader(config) as daemon:
             ask.tell_state(daemon.status(), as_json=True)  # on stderr, because completion reads the list
@@ -131,7 +131,7 @@ def _add(args: argparse.Namespace) -> int:
 
 
 def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:
-    """Those of the addresses whose nodes are in the nodelist and do not run, with their ids. They only need a new token."""
+    """Return the ids, by address, of the given nodes that are in the nodelist but do not run. They only need a new token."""
     with ask.reader(config) as daemon:
         absent = {node["ip"]: node["id"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
     return {each: absent[first] for each in addresses if (first := each.partition(",")[0]) in absent}

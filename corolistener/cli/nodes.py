@@ -25,7 +25,7 @@ FIELDS: dict[str, Callable[[dict[str, Any]], object]] = {
 
 
 def arguments(parser: Parser) -> None:
-    """-a, -F, --json"""
+    """Add the arguments -a, -F, --json."""
     form = parser.add_mutually_exclusive_group()
     parser.add_argument("-a", "--addresses", action="store_true", help="also show the addresses of each node")
     form.add_argument("-F", "--fields", type=_fields, metavar="FIELD,...", help=f"only these, for scripts: {','.join(FIELDS)}")

@@ -7,12 +7,12 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """--reason"""
+    """Add the argument --reason."""
     parser.add_argument("--reason", metavar="TEXT", required=True, help="one line; it heads every output on every node")
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises RequestRefused if there is already a panic."""
+    """Request a panic and return 0. Raises RequestRefused if there is already a panic."""
     answer = ask.request(args.config, "panic", {"reason": args.reason})
     later = "asked for; it begins as soon as a quorum with a master has it on disk"
     print("there is panic: `corolistener recover` ends it" if answer["in_force"] else later)

@@ -23,7 +23,7 @@ def run_directory(config: str | None) -> str:
 
 
 def _plain(text: str) -> str:
-    """The value if it is missing (the default) or written in the usual way; "" if only a TOML parser can read it."""
+    """Return `[paths] run` if it has the usual syntax, the default if it is missing, and "" if a TOML parser is needed."""
     table = ""
     for line in text.split("\n"):
         bare = line.partition("#")[0].strip()

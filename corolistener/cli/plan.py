@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser, some_nodes
 
 
 def arguments(parser: Parser) -> None:
-    """--lose"""
+    """Add the argument --lose."""
     parser.add_argument("--lose", metavar="NODE,...", required=True, type=some_nodes, help="ids or names of nodes")
     parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
 

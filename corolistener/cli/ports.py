@@ -1,4 +1,4 @@
-"""The ports that the nodes need between them: one table. `check`, `init` and `join` verify it."""
+"""The table of the ports that must be open between the nodes. `check`, `init` and `join` verify these ports."""
 
 import contextlib
 import socket
@@ -21,7 +21,7 @@ from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import NodeId
 
 RING = 5405
-"""corosync's port of link 0, unless `mcastport` says another one. Link 1 has the next one, and so on."""
+"""corosync's port for link 0, unless `mcastport` is set. Each further link uses the next port."""
 LIBVIRT = {"tls": 16514, "tcp": 16509, "ssh": 22, "libssh": 22, "libssh2": 22}
 """libvirt's ports, by the transport in `[vms] migrate_uri`."""
 MEMORY = (49152, 49215)
@@ -44,12 +44,12 @@ class Port(NamedTuple):
         return f"{self.protocol} {self.first}" + (f"-{self.last}" if self.last > self.first else "")
 
     def at(self, address: str, node: int) -> str:
-        """Name the port of a node."""
+        """Return a text that names this port on the given node."""
         return f"{self.protocol} port {self.first} of {address} (node {node})"
 
 
 def ring(document: Document) -> list[Port]:
-    """corosync's port of each link. Raises ConfigError."""
+    """Return corosync's port of each link. Raises ConfigError."""
     links = max((len(node.addresses) for node in read_facts(document).nodes), default=1)
     given = {each.get("linknumber") or "0": each.get("mcastport") or "" for each in document.sections("totem.interface")}
     ports = [int(port) if (port := given.get(str(link), "")).isdecimal() else RING + link for link in range(links)]
@@ -57,13 +57,13 @@ def ring(document: Document) -> list[Port]:
 
 
 def pull(settings: Settings) -> Port:
-    """The port on which the daemon gives corosync.conf to other nodes."""
+    """Return the port on which the daemon gives corosync.conf to other nodes."""
     port = settings.cluster.pull_port
     return Port("TCP", port, port, "corosync.conf, `join` and `leave`", "corolistener does not run there")
 
 
 def migration(settings: Settings) -> list[Port]:
-    """The ports for live migration; [] without a hypervisor."""
+    """Return the ports for live migration; [] without a hypervisor."""
     if settings.vms.uri is None:
         return []
     parts = urlsplit(settings.vms.migrate_uri)
@@ -76,7 +76,7 @@ def migration(settings: Settings) -> list[Port]:
 
 
 def table(settings: Settings, document: Document) -> list[Port]:
-    """All ports that must be open between the nodes. Raises ConfigError."""
+    """Return all ports that must be open between the nodes. Raises ConfigError."""
     return [*ring(document), pull(settings), *migration(settings)]
 
 
@@ -93,7 +93,7 @@ def refuse_taken(settings: Settings, document: Document) -> None:
 
 
 def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
-    """The ring's UDP ports that do not answer, by node and link. Empty if corosync does not run here."""
+    """Return the ring's UDP ports that do not answer, by node and link. Empty if corosync does not run here."""
     ports, found = ring(document), dict[tuple[NodeId, int], str]()
     with contextlib.suppress(EffectError):
         for number, link in silent_links():
@@ -126,7 +126,7 @@ def look(found: Found) -> Iterator[Finding]:
 
 
 def _handshake(node: NodeFacts, port: Port) -> str:
-    """The warning if TLS to a node's libvirt fails; "" if it does not."""
+    """Return the warning if TLS to a node's libvirt fails; "" if it does not."""
     why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
     mend = "`corolistener config keygen --tls` on both nodes makes certificates that fit"
     return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"

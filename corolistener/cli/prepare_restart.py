@@ -7,7 +7,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """None of its own."""
+    """This verb has no arguments."""
 
 
 def run(args: argparse.Namespace) -> int:

@@ -7,7 +7,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """--ledger"""
+    """Add the argument --ledger."""
     parser.add_argument(
         "--ledger",
         action="store_true",
@@ -16,7 +16,8 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises RequestRefused if there is no panic, or with --ledger if the ledger is already open."""
+    """End the panic, or open the ledger with --ledger, and return 0. Raises RequestRefused if there is nothing to end or
+    open."""
     if args.ledger:
         answer = ask.request(args.config, "open-ledger", {})
         print("the ledger is open" if answer["in_force"] else "asked for; it opens as soon as a majority has it on disk")

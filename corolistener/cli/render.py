@@ -117,7 +117,7 @@ AWAITS = {
     "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
-"""What ends the state `disallowed` (core/status/roster)."""
+"""The conditions that end the state `disallowed` (core/status/roster)."""
 RED, GREEN, YELLOW = 31, 32, 33
 
 
@@ -128,12 +128,12 @@ def coloured(text: str, colour: int) -> str:
 
 
 def word(words: dict[str, str], code: object) -> str:
-    """The meaning of a code. An unknown code, from a newer daemon, is returned unchanged."""
+    """Return the meaning of a code. An unknown code, from a newer daemon, is returned unchanged."""
     return words.get(str(code), str(code))
 
 
 def obstacle(node: dict[str, Any], code: str) -> str:
-    """The meaning of `code`, one of the reasons why this node cannot be master. `node` is its entry in a status."""
+    """Return the meaning of `code`, one of the reasons why this node cannot be master. `node` is its entry in a status."""
     unable = node.get("unable") if code == "cannot-serve" else None  # an older daemon does not send this key
     return word(WHY, code) + (f": {unable}" if unable else "")
 
@@ -145,7 +145,7 @@ def appeared(where: dict[str, Any]) -> str:
 
 
 def duration(milliseconds: int) -> str:
-    """A duration in its two largest units: `3 d 4 h`, `5 min 0 s`, `0.4 s`."""
+    """Return a duration in its two largest units: `3 d 4 h`, `5 min 0 s`, `0.4 s`."""
     seconds, rest = divmod(milliseconds, 1000)
     if seconds < 10:
         return f"{seconds}.{rest // 100} s"
@@ -158,23 +158,23 @@ def duration(milliseconds: int) -> str:
 
 
 def panic(told: dict[str, Any]) -> str:
-    """The line that every output begins with during a panic."""
+    """Return the line that every output begins with during a panic."""
     evidence = f" ({told['evidence']})" if told.get("evidence") else ""
     since = f" since {told['at']}" if told.get("at") else ""
     return f"PANIC{since}: {told.get('reason')}{evidence}; nothing is decided about VMs until `corolistener recover`"
 
 
 NO_QUORUM = "this node has no quorum: what follows is what it last knew"
-"""Said before everything else on a node that was cut off: the others may have gone on without it."""
+"""The first line of output on a node that was cut off, because the other nodes may have continued without it."""
 
 
 def first_lines(status: dict[str, Any]) -> list[str]:
-    """The lines that every output about the cluster begins with, in a panic and without a quorum."""
+    """Return the lines that every output about the cluster begins with, in a panic and without a quorum."""
     return ([panic(status["panic"])] if status.get("panic") else []) + ([] if status["quorate"] else [NO_QUORUM])
 
 
 def version(config: dict[str, Any]) -> str:
-    """A version of corosync.conf, with the first digits of its hash."""
+    """Return a version of corosync.conf, with the first digits of its hash."""
     return f"{config['version']} ({str(config['sha256'])[:8]})" if config["sha256"] else "none"
 
 
@@ -188,7 +188,7 @@ class Progress:
         print(self.line(progress), flush=True)
 
     def line(self, progress: dict[str, Any]) -> str:
-        """The line for one progress frame (wire/control.py, PROGRESS)."""
+        """Return the line for one progress frame (wire/control.py, PROGRESS)."""
         match progress.get("code"):
             case "votes":
                 return f"the votes of node {progress.get('node')} become {progress.get('votes')}"
@@ -208,14 +208,14 @@ class Progress:
 
 
 def done(answer: dict[str, Any]) -> str:
-    """The last line of a successful transaction."""
+    """Return the last line of a successful transaction."""
     version_, stored, of = (answer.get(key) for key in ("version", "stored", "of"))
     members = f", stored by {stored} of {of} members" if of else ""
     return f"version {version_} is in force{members}"
 
 
 def narrow(answer: dict[str, Any]) -> str:
-    """The warning after a transaction that left no vote to spare; "" if there is one."""
+    """Return a warning if, after a transaction, the loss of one more vote would end the quorum; else ""."""
     if "needed" not in answer:
         return ""
     return (
@@ -224,14 +224,14 @@ def narrow(answer: dict[str, Any]) -> str:
 
 
 def probation(answer: dict[str, Any]) -> str:
-    """How long a change is on probation; "" if the daemon, an older one, does not tell."""
+    """Return the line about the probation time of a change; "" if an older daemon does not report this time."""
     if "probation_ms" not in answer:
         return ""
     return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, it is undone"
 
 
 def rolled_back(told: dict[str, Any]) -> str:
-    """What became of a change that was rolled back, and why. `told` is the status of the rollback."""
+    """Return a text with the state and the reason of a rollback. `told` is the status of the rollback."""
     nodes = ", ".join(map(str, told["lost"]))
     lost = "the quorum was" if not nodes else f"node {nodes} was" if len(told["lost"]) == 1 else f"nodes {nodes} were"
     done = (
@@ -241,12 +241,12 @@ def rolled_back(told: dict[str, Any]) -> str:
 
 
 def join_command(source: str) -> str:
-    """The command for a new machine. `source`: the member to ask. It has no token, because all users can see command lines."""
+    """Return the command to join through the member `source`. It has no token, because all users can see command lines."""
     return f"corolistener join {source or 'ADDRESS-OF-THIS-NODE'}"
 
 
 def pulled(result: str, local: object, chosen: object) -> str:
-    """The result of `config pull` as text. `local` and `chosen` are ConfigIds or None."""
+    """Return the result of `config pull` as text. `local` and `chosen` are ConfigIds or None."""
     here = f"version {local}" if local else "no file"
     return {
         "installed": f"installed version {chosen}; before it was {here}",

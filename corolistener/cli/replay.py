@@ -21,7 +21,7 @@ SHA_SHOWN = 8
 
 
 def arguments(parser: Parser) -> None:
-    """FILE [--redact|--no-redact] [--json]"""
+    """Add the arguments FILE [--redact|--no-redact] [--json]."""
     parser.add_argument("file", metavar="FILE", help="the journal, as corolistener saved it")
     redaction(parser)
     parser.add_argument("--json", action="store_true", help="for programs: one object per step; keys are stable")
@@ -52,7 +52,8 @@ def _frame(entry: Entry, decided: tuple[Action, ...], redacted: bool) -> str:
 
 
 def _block(entry: Entry, decided: tuple[Action, ...], before: int | None) -> Iterator[str]:
-    """The event with the time since the previous one, then the actions. If they differ: - in the journal, + now."""
+    """Yield the event with the time since the previous event, then the actions. If the replay differs, `-` marks the actions in
+    the journal and `+` marks the new actions."""
     yield f"{entry.now} ms" + (f" (+{entry.now - before})" if before is not None else "") + f"  {shown(entry.event)}"
     if decided == entry.actions:
         for action in decided:
@@ -66,7 +67,7 @@ def _block(entry: Entry, decided: tuple[Action, ...], before: int | None) -> Ite
 
 
 def shown(value: Any) -> str:
-    """One line for people: names, fields that differ from their defaults, and shortened bytes and hashes."""
+    """Format a value as one line for people. Fields with default values are omitted; bytes and hashes are shortened."""
     match value:
         case Enum():
             return str(value.value)

@@ -20,7 +20,7 @@ from corolistener.errors import RequestRefused
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
-"""A rollback that began in the last moment of a probation needs this time to reach the files."""
+"""Extra seconds to wait after a probation, so that a rollback that began in its last moment can reach the files."""
 
 
 def run(args: argparse.Namespace) -> int:
@@ -60,7 +60,7 @@ def _require_usual_place(document: Document) -> None:
 
 
 def _require_all(args: argparse.Namespace) -> None:
-    """Raise RequestRefused if a node is away: with only the old key, it could never come back."""
+    """Raise RequestRefused if a node is not a member: with only the old key, it could never come back."""
     with ask.reader(args.config) as daemon:
         absent = [node["id"] for node in daemon.status()["nodes"] if not node["member"]]
     if absent:
@@ -69,7 +69,7 @@ def _require_all(args: argparse.Namespace) -> None:
 
 
 def _tell(node: NodeFacts, wanted: Pull) -> None:
-    """Let a node do a step, over the first link that works. Raises RequestRefused."""
+    """Send a step of the rotation to a node, over the first link that works. Raises RequestRefused."""
     reasons = list[str]()
     for address in node.addresses:
         found = compare(replace(wanted, source=address))
@@ -80,7 +80,7 @@ def _tell(node: NodeFacts, wanted: Pull) -> None:
 
 
 def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
-    """Let corosync on all nodes read its key from this file, or from its usual one. Returns when that cannot be undone."""
+    """Make corosync on all nodes read its key from `keyfile` (None: the default). Returns when no rollback is possible."""
     document = founding.corosync_conf(args)
     if ring_key(document) is None:
         return

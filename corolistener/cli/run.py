@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """None of its own: everything is in the settings."""
+    """This verb has no arguments: the daemon reads everything from the settings."""
 
 
 def run(args: argparse.Namespace) -> int:

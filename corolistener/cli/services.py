@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """--json"""
+    """Add the argument --json."""
     parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
 
 

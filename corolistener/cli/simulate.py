@@ -50,7 +50,7 @@ WORDS = {
 
 
 def arguments(parser: Parser) -> None:
-    """FILE, or --seed N [--nodes N] [--vms N] [--hours H]; [--redact|--no-redact] [--json]"""
+    """Add the arguments FILE, or --seed N [--nodes N] [--vms N] [--hours H]; [--redact|--no-redact] [--json]."""
     file = parser.add_argument("file", metavar="FILE", nargs="?", help="a story: its reason, commands, and expected output")
     parser.add_argument("--seed", type=_whole, metavar="N", help="generate a random cluster and its faults from this number")
     nodes = parser.add_argument(
@@ -126,7 +126,7 @@ class _Text:
 
 
 class _Json(_Text):
-    """Prints the same as JSON, one object per line."""
+    """Prints the timeline as JSON, one object per line."""
 
     def say(self, line: str) -> None:
         print(json.dumps({"told": self.shown(line)}))
@@ -143,7 +143,7 @@ class _Json(_Text):
 
 
 def worded(what: Note | Answer | TicketedAction | str) -> str | None:
-    """One line for people; None if the entry is not shown."""
+    """Return one line for people; None if the entry is not shown."""
     text = shown(what)
     name = type(what).__name__
     if text is None or name not in WORDS:

@@ -14,7 +14,7 @@ LABEL = 14
 
 
 def arguments(parser: Parser) -> None:
-    """--json"""
+    """Add the argument --json."""
     parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
 
 
@@ -35,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def lines(status: dict[str, Any]) -> Iterator[str]:
-    """The status for people: one line per fact, then one line per node."""
+    """Yield the status for people: one line per fact, then one line per node."""
     if first := render.first_lines(status):
         yield from (*first, "")
     for label, text in facts(status):
@@ -100,7 +100,7 @@ def _upgrade(level: int, nodes: list[int]) -> str:
 
 
 def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield what `cman_tool status` showed."""
+    """Yield the membership facts that `cman_tool status` showed."""
     if (info := status.get("info")) is None:
         return
     names, state = vm_words.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
@@ -120,7 +120,7 @@ def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield what is wrong with corosync or its network. An older daemon does not send these keys."""
+    """Yield the problems of corosync or its network. An older daemon does not send these keys."""
     if status.get("foreign"):
         yield "corosync", status["foreign"]
     for each in status.get("missing_links", ()):
@@ -166,7 +166,8 @@ def _ledger(ledger: dict[str, Any]) -> str:
 
 
 def _owed(debt: dict[str, Any], quorate: bool) -> str:
-    """What a lost node may run. A node without a quorum is itself the one that is gone."""
+    """Describe the VMs that a lost node may still run. Without a quorum, the text only calls that node unreachable, because
+    this node itself is cut off."""
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key
         proof = f"not seen since the cluster started, its fence agent waits {render.duration(debt['agent_waits_ms'])} more"
@@ -177,7 +178,7 @@ def _owed(debt: dict[str, Any], quorate: bool) -> str:
 
 
 def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """The number of VMs by state, the reasons why VMs that should run do not run, and the nodes in maintenance."""
+    """Yield the number of VMs by state, the reasons why VMs that should run do not run, and the nodes in maintenance."""
     states = [f"{number} {state}" for state, number in sorted(vms["states"].items())]
     if states:
         yield "VMs", ", ".join(states)
@@ -192,7 +193,7 @@ def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def nodes(status: dict[str, Any]) -> Iterator[str]:
-    """A table of the nodes. The last column gives the reasons why a node cannot be master."""
+    """Yield a table of the nodes. The last column gives the reasons why a node cannot be master."""
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:
         why = "; ".join(render.obstacle(node, code) for code in node["why"])

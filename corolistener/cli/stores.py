@@ -19,13 +19,14 @@ from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.wire.pull import TEXT_MOST
 
 LIMIT_S, QUICK_S = 5.0, 2.0
-"""How long to wait for other nodes: for many events, and for a few."""
+"""Timeouts in seconds for other nodes: LIMIT_S for a query of many events, QUICK_S for a query of a few events."""
 
 
 @dataclass(slots=True)
 class Found:
-    """The answers of some stores. `missing`: which gave no answer, and why. `shortened`: which left events out. `ahead_s`: by
-    how many seconds the clock of each node is ahead of the one here. `answers`: how many stores answered."""
+    """The combined answers of stores. `missing`: the stores that did not answer, with reasons. `shortened`: the stores that
+    omitted events. `ahead_s`: seconds by which each node's clock is ahead of the local clock. `answers`: the number of
+    answers."""
 
     events: dict[tuple[str, int], Row] = field(default_factory=dict)
     pasts: list[Past] = field(default_factory=list)
@@ -48,7 +49,7 @@ class Found:
             self.shortened.append(who)
 
     def by_time(self) -> list[Row]:
-        """Return the events, sorted, with the times of the clock here."""
+        """Return the events sorted by time, with all times converted to this node's clock."""
         ahead = {node: timedelta(seconds=seconds) for node, seconds in self.ahead_s.items()}
         rows: list[Row] = [
             {**each, "time": each["time"] - ahead.get(each["node"], timedelta())} for each in self.events.values()
@@ -57,8 +58,7 @@ class Found:
 
 
 class Stores:
-    """`place`: this node's store. `names`: what the nodes of corosync.conf are called, by id; empty if the file cannot be used.
-    Raises ConfigError if the store is switched off."""
+    """Queries the stores. `place`: this node's store. `names`: the node names by id; empty if corosync.conf cannot be used."""
 
     def __init__(self, settings: Settings) -> None:
         place = settings.events()
@@ -77,18 +77,18 @@ class Stores:
         self._silent: list[str] = []
 
     def node(self, node: str) -> int:
-        """Return the id of a node. One that is not in corosync.conf any more can be given by its id. Raises RequestRefused."""
+        """Return the id of a node. A node that is no longer in corosync.conf can be given by its id. Raises RequestRefused."""
         return int(node) if re.fullmatch("[0-9]{1,10}", node) else ask.meant(node, list(self.names.items()))
 
     def here(self, question: Question, found: Found | None = None) -> Found:
-        """Ask this node's store. The file comes before the database to which its events move, so that no event is missed."""
+        """Query this node's store. Events move from the file to the database, so the file is read first to miss no event."""
         found = found or Found()
         for place in filter(None, self.place):
             found.add("here", partial(look_up, place, question))
         return found
 
     def everywhere(self, question: Question, limit_s: float = LIMIT_S) -> Found:
-        """Ask all nodes. A dead node costs `limit_s`, but only once: later questions go to the nodes that have answered."""
+        """Query all nodes. A dead node causes one delay of `limit_s`: later queries go only to the nodes that have answered."""
         from corolistener.effects.detached import started
         from corolistener.effects.pull import Pull, compare
 

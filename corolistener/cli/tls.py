@@ -1,4 +1,4 @@
-"""Gives this node what a live migration with TLS needs. `init`, `join` and `config keygen --tls` do this."""
+"""Prepares this node for live migration with TLS. `init`, `join` and `config keygen --tls` do this."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,7 +14,7 @@ from corolistener.errors import RequestRefused
 
 
 def needed(found: Settings) -> list[Credentials]:
-    """The programs that use TLS with these settings."""
+    """Return the programs that use TLS with these settings."""
     vms = found.vms
     if vms.uri is None:
         return []
@@ -24,9 +24,10 @@ def needed(found: Settings) -> list[Credentials]:
 
 
 def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
-    """Make the certificates, let libvirt listen, and say so. Those of an administrator stay. `document`: corosync.conf.
+    """Create the certificates, open libvirt's TLS port, and print each step. An administrator's own certificates are kept.
+    `document` is corosync.conf.
 
-    Returns whether libvirt was restarted with its TLS port, which was closed. Raises RequestRefused, ConfigError, EffectError.
+    Returns whether libvirt was restarted to open its TLS port. Raises RequestRefused, ConfigError, EffectError.
     """
     made = []
     for each in needed(found):

@@ -32,7 +32,7 @@ UNKNOWN = (
 
 
 def status_from_corosync(why: str) -> Row:
-    """The part of a status that corosync knows. `why` is printed on stderr: the reason why the daemon was not asked.
+    """Return the part of a status that corosync knows. `why` is printed on stderr: the reason why the daemon was not asked.
 
     Only daemons know the master: it need not be the node with the highest priority. So the role of a member is null, unless
     there is no quorum and so no master. Raises CorolistenerError if corosync cannot be reached either.
@@ -60,7 +60,7 @@ def status_from_corosync(why: str) -> Row:
 
 
 def _state(quorum: Quorum) -> QuorumChanged:
-    """Members and quorum as corosync reports them. Raises CsError, or CorolistenerError after a timeout."""
+    """Return members and quorum as corosync reports them. Raises CsError, or CorolistenerError after a timeout."""
     quorum.trackstart(current=True, changes=False)
     while True:
         for value in quorum.dispatch():
@@ -71,7 +71,7 @@ def _state(quorum: Quorum) -> QuorumChanged:
 
 
 def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
-    """All nodes of the nodelist and all other members, sorted by id, with the keys of a status (cli/json_keys)."""
+    """Return all nodes of the nodelist and all other members, sorted by id, with the keys of a status (cli/json_keys)."""
     rows: dict[int, Row] = {}
     for place in itertools.count():
         entry = f"nodelist.node.{place}."
@@ -99,11 +99,11 @@ def _get(cmap: Cmap, key: str) -> object:
 
 
 def _first_address(links: str) -> str:
-    """The first address in corosync's format `r(0) ip(10.0.0.1) r(1) ip(...)`."""
+    """Return the first address in corosync's format `r(0) ip(10.0.0.1) r(1) ip(...)`."""
     return links.partition("ip(")[2].partition(")")[0]
 
 
 def _number(value: object) -> int:
-    """The value as a number, else 0. corosync stores keys that it does not know as text, without a check."""
+    """Return the value as a number, else 0. corosync stores keys that it does not know as text, without a check."""
     text = str(value)
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0

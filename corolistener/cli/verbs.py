@@ -86,7 +86,7 @@ class Parser(argparse.ArgumentParser):
         sys.exit(EX_USAGE)
 
     def _dashed(self) -> str:
-        """Return how to write a name that was taken for an option, "" if there is none."""
+        """Return a hint for a name that begins with a dash and was parsed as an option; "" if there is no such name."""
         known = self.options()
         names = (word for word in self._words if re.match("-[^0-9]", word) and word.partition("=")[0] not in known)
         name = next(names, "--")
@@ -107,7 +107,7 @@ class Parser(argparse.ArgumentParser):
         return args
 
     def options(self, valued: bool = False) -> list[str]:
-        """All options of this parser and of its subcommands. `valued`: only those that take a value."""
+        """Return all options of this parser and of its subcommands. `valued`: only those that take a value."""
         found = [option for option, action in self._option_string_actions.items() if not valued or action.nargs != 0]
         for action in self._actions:
             if isinstance(action, argparse._SubParsersAction):
@@ -122,13 +122,13 @@ class Parser(argparse.ArgumentParser):
 
 
 def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
-    """Refuse `one` together with any of `others`, though these may go together."""
+    """Make the option `one` mutually exclusive with each of `others`. The `others` may still be combined with each other."""
     for other in others:
         parser.add_mutually_exclusive_group()._group_actions += [one, other]
 
 
 def some_nodes(text: str) -> list[str]:
-    """The type of an option NODE,..."""
+    """Parse a list of nodes that are separated by commas."""
     nodes = [each.strip() for each in text.split(",") if each.strip()]
     if not nodes:
         raise argparse.ArgumentTypeError(f"expected nodes, found {text!r}")
@@ -152,11 +152,12 @@ def nearest(word: str, known: Iterable[str]) -> str:
 
 
 _complaints = set[str]()
-"""What this run of the program has complained about. A verb may load the settings or ask the daemon several times."""
+"""The error messages that were already printed. They can repeat: a verb may load the settings or ask the daemon several
+times."""
 
 
 def complain(message: object) -> None:
-    """Print one line on stderr, unless it is there already."""
+    """Print one line on stderr, unless the same line was already printed."""
     if str(message) not in _complaints:
         _complaints.add(str(message))
         print(f"{PROGRAM}: {message}", file=sys.stderr)
@@ -221,14 +222,14 @@ def module_of(verb: str) -> ModuleType:
 def interruptible() -> Iterator[None]:
     """Let a verb clean up after Ctrl-C, which raises KeyboardInterrupt here. A second Ctrl-C ends the program at once.
 
-    Before and after, it always does so (__main__): an exception in the middle of an import could not be handled.
+    Outside this context, the first Ctrl-C ends the program (__main__), because an exception during an import cannot be handled.
     """
 
     def interrupt(*_: object) -> NoReturn:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         raise KeyboardInterrupt
 
-    if signal.getsignal(signal.SIGINT) != signal.SIG_DFL:  # it is ignored, or this is part of another program
+    if signal.getsignal(signal.SIGINT) != signal.SIG_DFL:  # SIGINT is ignored, or this code runs inside another program
         yield
         return
 

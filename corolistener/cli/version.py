@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """-r, --json"""
+    """Add the arguments -r, --json."""
     form = parser.add_mutually_exclusive_group()
     words = "distribute this node's corosync.conf and reload it; its config_version must be higher"
     form.add_argument("-r", "--reload", action="store_true", help=words)
@@ -16,7 +16,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises RequestRefused, ClientError."""
+    """Print the versions, or with -r reload corosync.conf, and return 0. Raises RequestRefused, ClientError."""
     if args.reload:
         ask.change(args.config, "reload", {})
         return 0

@@ -16,7 +16,7 @@ WISHES = ("priority", "order", "together", "apart", "nodes", "manage")
 
 
 def arguments(parser: Parser) -> None:
-    """The verbs below `vm`."""
+    """Add the subcommands of `vm`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
     shape = listed.add_mutually_exclusive_group()
@@ -61,7 +61,7 @@ def _rank(text: str) -> int:
 
 
 def _nodes(text: str) -> list[str]:
-    """The nodes; none for `any`."""
+    """Parse a list of nodes. Return an empty list for `any`."""
     nodes = some_nodes(text)
     if "any" in nodes and len(nodes) > 1:
         raise argparse.ArgumentTypeError(f"either nodes, or any: found {text!r}")
@@ -107,7 +107,7 @@ def _show(args: argparse.Namespace) -> int:
 
 
 def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
-    """The VM named on the command line, and the names of the nodes. Raises RequestRefused."""
+    """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
     found = ask.vm(args.config, args.name)
     return found, ask.node_names(args.config)
 

@@ -91,7 +91,7 @@ class Moving(Vm):
 
 
 class Draining:
-    """Waits until no VM that should run is left on the node, or none of those that are left can leave."""
+    """Waits until no VM that should run is left on the node, or until no remaining VM can be moved."""
 
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
         self.node, self.name, self.names, self.total = node, vm_words.called(names, node), names, total
@@ -125,7 +125,7 @@ class Draining:
         return Seen(f"{line}; the cluster tries again", 1) if self.stuck >= SURE else Seen(line)
 
     def _failures(self, left: list[dict[str, Any]]) -> dict[str, str]:
-        """Count the moves that have begun. Returns the last trouble of each VM: nodes report it only until the move ends."""
+        """Count the moves that have begun. Returns the last error of each VM: nodes report it only until the move ends."""
         moving = {vm["name"] for vm in left if vm["to"] is not None}
         self.moves.update(moving - self.moving)
         self.moving = moving
@@ -134,7 +134,7 @@ class Draining:
         return {vm["name"]: self.failed[vm["name"]] for vm in left if vm["name"] in self.failed}
 
     def _stays(self, daemon: Client) -> dict[str, str]:
-        """Why VMs cannot leave the node as long as nothing else changes, by name."""
+        """Return the reason why VMs cannot leave the node as long as nothing else changes, by name."""
         planned = daemon.request("plan", {"drain": self.node})
         why = {each["vm"]: vm_words.refusals(each["refusals"]) for each in planned["owed"]}
         return why | {each["vm"]: f"frozen: it {each['why']}" for each in planned["frozen"]}

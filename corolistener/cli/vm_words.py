@@ -12,42 +12,42 @@ LABEL = 14
 
 
 def names_of(carriers: Iterable[Frame]) -> dict[int, str]:
-    """What nodes are called, by id: their names, or "node ID" without one."""
+    """Return the display names of the nodes, by id. A node without a name is shown as "node ID"."""
     return {each["id"]: each["name"] or f"node {each['id']}" for each in carriers}
 
 
 def called(names: dict[int, str], node: object) -> str:
-    """What a node is called, also if it is not in `names`; "-" for None."""
+    """Return the display name of a node, even if the node is not in `names`; "-" for None."""
     return names.get(int(str(node)), f"node {node}") if node is not None else "-"
 
 
 def enumerated(words: Sequence[str], most: int = 20) -> str:
-    """`a`, `a and b`, `a, b and c`; of more than `most` words only the first ones, and how many there are besides."""
+    """Join words as `a`, `a and b` or `a, b and c`. Words after the first `most` are replaced by their number."""
     shown = [*words[:most], *([f"{len(words) - most} more"] if len(words) > most else [])]
     return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
 
 
 def memory(mib: int | None) -> str:
-    """`512 MiB`, `4 GiB`, `1.5 GiB`."""
+    """Format a memory size, for example `512 MiB`, `4 GiB` or `1.5 GiB`."""
     if mib is None:
         return "-"
     return f"{mib} MiB" if abs(mib) < 1024 else f"{round(mib / 1024, 1):g} GiB"
 
 
 def count(vms: int) -> str:
-    """`1 VM`, `2 VMs`."""
+    """Format a number of VMs, for example `1 VM` or `2 VMs`."""
     return f"{vms} VM" if vms == 1 else f"{vms} VMs"
 
 
 def state(vm: Frame) -> str:
-    """The state in one word. A VM without an instance is "down" if it should run, else "off"."""
+    """Return the state in one word. A VM without an instance is "down" if it should run, else "off"."""
     if vm["state"] == "none":
         return "down" if vm["on"] else "off"
     return str(vm["state"])
 
 
 def refusals(found: Iterable[Frame]) -> str:
-    """Why no node can take a VM, in the order of `found`: the most frequent obstacle first."""
+    """Return the reason why no node can take a VM, in the order of `found`: the most frequent obstacle first."""
     return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
 
@@ -98,7 +98,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
 
 
 def owed(vm: Frame) -> str:
-    """Why a VM that should run does not run."""
+    """Return the reason why a VM that should run does not run."""
     words = render.word(render.OWED, vm["why"])
     if vm.get("agent_said"):  # an older daemon does not send this key
         words += f"; its fence agent failed: {vm['agent_said']}"
@@ -106,13 +106,13 @@ def owed(vm: Frame) -> str:
 
 
 def standing(vm: Frame, names: dict[int, str]) -> str:
-    """The state, node and problems of a VM, as one line of progress."""
+    """Return the state, node and problems of a VM, as one line of progress."""
     told = "; ".join(reasons(vm, names))
     return f"{vm['name']} is {state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
 
 
 def table(answer: Frame) -> Iterator[str]:
-    """One line per managed VM, then one line per unmanaged VM."""
+    """Yield one line per managed VM, then one line per unmanaged VM."""
     names = names_of(answer["nodes"])
     rows = [("name", "node", "state", "gen", "memory", "priority", "")]
     for vm in answer["vms"]:
@@ -155,7 +155,7 @@ def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def plan(answer: Frame, names: dict[int, str], without: str) -> Iterator[str]:
-    """What would happen to VMs. `without` is the condition, for example "if n3 were lost"."""
+    """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     if not answer["quorate"]:
         yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with one it would be:"
     rows = [("vm", "from", "to", "left there", "because")]

@@ -8,13 +8,13 @@ from corolistener.cli.verbs import Parser, complain
 
 
 def arguments(parser: Parser) -> None:
-    """N, --node"""
+    """Add the arguments N, --node."""
     parser.add_argument("votes", metavar="N", type=number, help="0: the node does not count for the quorum")
     parser.add_argument("--node", metavar="NODE", help="id or name; this node if left out")
 
 
 def number(text: str) -> int:
-    """The type of a number of votes."""
+    """Parse a number of votes."""
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise argparse.ArgumentTypeError(f"expected a number of votes, found {text!r}")
     return int(text)

@@ -8,11 +8,11 @@ from corolistener.cli.waiting import Seen
 from corolistener.client import ClientError
 
 EX_TIMEOUT = 2
-"""As with cman_tool, for which the start scripts of its users were written."""
+"""The exit status after a timeout. It is the same as cman_tool's, because existing start scripts expect that status."""
 
 
 def arguments(parser: Parser) -> None:
-    """-q, --timeout"""
+    """Add the arguments -q, --timeout."""
     parser.add_argument("-q", "--quorate", action="store_true", help="also wait until the cluster has a quorum")
     waiting.limit(parser)
 

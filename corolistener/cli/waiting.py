@@ -29,7 +29,7 @@ Look = Callable[[Client], Seen]
 
 
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
-    """--wait, --no-wait, --timeout. `instead`: arguments with which there is nothing to wait for."""
+    """Add the options --wait, --no-wait and --timeout. `instead`: arguments that exclude them, because they need no waiting."""
     wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until it is done (the default)")
     at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return as soon as it has started")
     timeout = limit(parser)
@@ -39,7 +39,7 @@ def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> Non
 
 
 def limit(parser: argparse.ArgumentParser) -> argparse.Action:
-    """--timeout"""
+    """Add the argument --timeout."""
     words = f"seconds to wait at most; {LIMIT_S:g} if left out"
     return parser.add_argument("--timeout", type=_seconds, default=LIMIT_S, metavar="S", help=words)
 
@@ -64,7 +64,7 @@ def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
 
 
 def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
-    """Do the same as `wait`, without a session. `look` may raise what ends the verb."""
+    """Poll like `wait`, but without a session with the daemon. An exception from `look` ends the verb."""
     ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("it is begun")
     try:
         while True:

@@ -31,7 +31,7 @@ CLEAR = "\033[H\033[J"
 
 
 def offer(parser: argparse.ArgumentParser, command: str) -> None:
-    """Add --watch to the parser of `command` if that is a listing, and to those of its actions that are listings."""
+    """Add --watch to the parser of `command` and to the parsers of its subcommands, if they are in LISTINGS."""
     if command in LISTINGS:
         parser.add_argument("--watch", action="store_true", help="show it again whenever it changes, until Ctrl-C")
     for action in parser._actions:
@@ -41,7 +41,7 @@ def offer(parser: argparse.ArgumentParser, command: str) -> None:
 
 
 class _Page(io.StringIO):
-    """Collects one output. It is a terminal if the real output is one, so that colours stay."""
+    """Collects one output. `isatty` returns the same as for the real output, so that colours are kept."""
 
     def __init__(self) -> None:
         super().__init__()

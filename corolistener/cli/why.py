@@ -21,7 +21,7 @@ Frame = dict[str, Any]
 
 
 class Facts(NamedTuple):
-    """What a daemon knows, or knew (daemon/overview). `vm`: the VM of the question; None if it is not managed."""
+    """A daemon's current or past facts (daemon/overview). `vm`: the VM that the user asks about; None if it is not managed."""
 
     cluster: Frame
     nodes: list[Frame]
@@ -29,7 +29,7 @@ class Facts(NamedTuple):
 
 
 def arguments(parser: Parser) -> None:
-    """master, vm NAME, node NODE; each with [--at TIME]"""
+    """Add the subcommands master, vm NAME, node NODE; each with [--at TIME]."""
     about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
     about.add_parser("master", help="why this node is master, and why the others are not")
     about.add_parser("vm", help="why a VM is where it is, and where it would go").add_argument("name", metavar="NAME")
@@ -46,7 +46,7 @@ def _past(text: str) -> datetime:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0. Raises ConfigError, ClientError, RequestRefused."""
+    """Print the explanation and return 0. Raises ConfigError, ClientError, RequestRefused."""
     vm = args.name if args.about == "vm" else None
     if args.at is not None:
         past, heading = why_past.known_at(Stores(ask.load(args.config)), args.at, vm)
@@ -82,7 +82,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 
 def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str:
-    """Why this node is not the master."""
+    """Return the reason why this node is not the master."""
     if missing := _missing(node):
         return missing
     if not node["eligible"]:
@@ -95,7 +95,7 @@ def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str
 
 
 def _missing(node: Frame) -> str:
-    """Why this node is no member; '' if it is one."""
+    """Return the reason why this node is not a member; '' for a member."""
     if node["status"] != "joined":
         return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
@@ -122,7 +122,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 
 def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
-    """Yield the node to which a VM would go now, and what each other node would do with it."""
+    """Yield the node to which a VM would go now, and whether each other node can take the VM."""
     names = vm_words.names_of(nodes)
     here = vm_words.called(names, vm["node"])
     with ask.reader(config) as daemon:

@@ -1,4 +1,4 @@
-"""What `why` takes from the stores: the facts of a past time, and the last decisions."""
+"""Reads the facts of a past time and the last decisions from the stores, for `why`."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -25,8 +25,8 @@ NEWEST = 200
 
 
 def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
-    """Return the best record of that time, and a line that says whose it is. The other nodes are asked if this node was not
-    in the quorum then. Raises RequestRefused if no node has a record."""
+    """Return the best record of that time, and a line that names its node. The other nodes are asked if this node was not in
+    the quorum then. Raises RequestRefused if no node has a record."""
     question = At(time, storable(vm)[:255] if vm is not None else None)
     found = stores.here(question)
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
@@ -41,7 +41,8 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
 
 
 def _worth(past: Past) -> tuple[object, ...]:
-    """The newest primary view is the best. A node that stayed in a view after another lost its quorum may be dead."""
+    """Return the sort key of a record: the newest primary view is best. Quorum is not part of the key, because a node that
+    still shows a quorum after another node of its view lost it may be dead."""
     return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
 
@@ -51,7 +52,8 @@ def rule(code: str, joined: str) -> str:
 
 
 def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:
-    """Return events by time, and the names of the nodes. None if this user can read no store: the present needs none."""
+    """Return events by time, and the node names. Return None if no store is readable: `why` can explain the present without
+    it."""
     try:
         stores = Stores(ask.load(config))
     except ConfigError:
@@ -71,7 +73,7 @@ def last_master(config: str | None, until: datetime | None, master: int | None) 
 
 
 def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
-    """Yield the decision that put a VM on its node. Only the master of that time has it."""
+    """Yield the decision that put a VM on its node. Only the master of that time has recorded this decision."""
     found = _events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
     if found is None:
         return
@@ -98,7 +100,7 @@ def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any
 
 
 def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
-    """Yield the newest last words of a node."""
+    """Yield the newest reason that a node stored before it was reset (log code `last-words`)."""
     rows, names = _events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
     if rows:
         yield from last_words(vm_words.called(names, node), rows[-1]["fields"])

@@ -40,7 +40,7 @@ def _ask(
         link.unsent += encode({"id": number, "verb": verb, "args": args})
     except FrameError as error:
         raise link.fail(str(error)) from None
-    if takes_s is not None and link.unflushed:  # the request is behind messages, which may wait for the ring
+    if takes_s is not None and link.unflushed:  # the request is queued behind messages, which may wait for the ring
         takes_s += RING_S
     frames = link.answers[number] = deque()
     try:
@@ -75,7 +75,7 @@ def request(
 
 
 def status(self: Link) -> Steps[dict[str, Any]]:
-    """Return what `corolistener status --json` prints. corolistener-json(7) describes the keys."""
+    """Return the data that `corolistener status --json` prints. corolistener-json(7) describes the keys."""
     return _ask(self, "status", {})
 
 
@@ -110,7 +110,7 @@ def node(self: Link, node: int | str | None = None) -> Steps[Node]:
 def subscribe(self: Link, voter: bool = True) -> Steps[None]:
     """Ask for events from now on. Only the first call has an effect. In libcman: cman_start_notification.
 
-    A voter must answer each TryShutdown with reply_shutdown(): its silence keeps this node from leaving.
+    A voter must answer each TryShutdown with reply_shutdown(): a missing answer keeps this node from leaving.
     """
     if not self.subscribed:
         yield from _ask(self, "subscribe", {"name": self.name, "voter": voter})
@@ -142,7 +142,7 @@ def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | N
 
 
 def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
-    """Answer a TryShutdown. The operator sees `reason`. Returns False if the vote is over, or has this session's answer.
+    """Answer a TryShutdown. The operator sees `reason`. Returns False if the vote is over or this session has already voted.
 
     Refusal: not-a-voter. In libcman: cman_replyto_shutdown.
     """
@@ -264,8 +264,8 @@ def register_quorum_device(self: Link, name: str, votes: int | None = None) -> S
 def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
     """Admin: cast or withhold the device's votes. They expire after quorum.device.timeout ms (default 10,000).
 
-    Returns False if the ring has changed since the last poll: then this poll did not count; decide again, and poll again.
-    Never vote on both sides of a split. Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
+    Returns False if the ring has changed since the last poll: then this poll was ignored. Decide again, and poll again. Never
+    vote on both sides of a split. Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
     """
     return bool((yield from _ask(self, "quorum-device-poll", {"alive": alive}, RING_S))["counted"])
 
@@ -284,7 +284,8 @@ def quorum_device(self: Link) -> Steps[QuorumDevice | None]:
 def set_expected(self: Link, votes: int) -> Steps[int]:
     """Admin: set the expected votes, like `corolistener expected`. Returns the version of corosync.conf that has them.
 
-    Refusals: bad-request, unsafe, disallowed, and those of a change of corosync.conf. In libcman: cman_set_expected_votes.
+    Refusals: bad-request, unsafe, disallowed, and the refusals of a change of corosync.conf. In libcman:
+    cman_set_expected_votes.
     """
     return int((yield from _ask(self, "expected", {"votes": votes}, None))["version"])
 
@@ -292,7 +293,7 @@ def set_expected(self: Link, votes: int) -> Steps[int]:
 def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
     """Admin: set the votes of a node (id or name), like `corolistener votes`. Returns the version of corosync.conf.
 
-    Refusals: no-such-node, and those of set_expected(). In libcman: cman_set_votes.
+    Refusals: no-such-node, and the refusals of set_expected(). In libcman: cman_set_votes.
     """
     return int((yield from _ask(self, "votes", {"node": (yield from _id(self, node)), "votes": votes}, None))["version"])
 
@@ -300,7 +301,7 @@ def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
 def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) -> Steps[None]:
     """Admin: end corosync on a node (id or name), which logs `reason`. This is not fencing. In libcman: cman_kill_node.
 
-    Refusals: no-such-node, no-corosync, and without `forced` unsafe, if it would cost the quorum.
+    Refusals: no-such-node, no-corosync, unsafe (the cluster would lose quorum, and `forced` is not set).
     """
     yield from _ask(self, "kill", {"node": (yield from _id(self, node)), "reason": reason, "forced": forced}, RING_S)
 
@@ -316,7 +317,8 @@ def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None
 def reload(self: Link) -> Steps[int]:
     """Admin: give this node's corosync.conf to all members, like `corolistener version -r`. Returns its version.
 
-    Refusals: not-newer (its config_version), and those of a change of corosync.conf. In libcman: cman_set_version.
+    Refusals: not-newer (config_version is too low), and the refusals of a change of corosync.conf. In libcman:
+    cman_set_version.
     """
     return int((yield from _ask(self, "reload", {}, None))["version"])
 

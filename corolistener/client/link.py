@@ -1,4 +1,4 @@
-"""The socket of a session, and what has arrived on it. Nothing here blocks.
+"""The socket of a session, and the data that has arrived on it. Nothing here blocks.
 
 A call that must wait is a generator (`Steps`). It yields its deadline on time.monotonic(), or None for no deadline. Its driver
 continues it when the socket is ready or the deadline has come. client/session and client/aio are the two drivers.
@@ -32,7 +32,7 @@ AGAIN_S = 0.01
 """Seconds between two attempts to connect while the daemon's queue of connections is full."""
 READ, READS = 1 << 16, 16
 KEPT_MOST, KEPT_COST = 256 << 20, 400
-"""Bytes of events and messages that wait for the program, and the bytes that each needs besides its data."""
+"""The limit in bytes for queued events and messages, and the overhead in bytes that is counted for each of them."""
 
 
 class ClientError(CorolistenerError):
@@ -44,7 +44,7 @@ class ClientError(CorolistenerError):
 
 
 class Link:
-    """`changed` is called after data was read or written, and before the socket is closed."""
+    """A connection to the daemon. The callback `changed` runs after data was read or written, and before the socket closes."""
 
     def __init__(self, path: str, timeout_s: float, name: str | None) -> None:
         self.path, self.timeout_s = path, timeout_s
@@ -55,10 +55,10 @@ class Link:
         self.unsent = bytearray()
         self.last_id = 0
         self.answers: dict[int, deque[dict[str, Any]]] = {}
-        """The frames for each request that still waits."""
+        """The received frames of each request in flight."""
         self.events: deque[tuple[int, Event]] = deque()
         self.messages: deque[tuple[int, Event]] = deque()
-        """Both with the number of their frame, which gives their common order."""
+        """Entries of `events` and `messages` include their frame number, which orders them across both queues."""
         self.subscribed = self.unflushed = self.refused = False
         self.failure = ""
         self._decoder = Decoder()
@@ -98,13 +98,13 @@ class Link:
         return True
 
     def require(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[None]:
-        """The same, but a timeout ends the session. Raises ClientError."""
+        """Like until(), but a timeout ends the session. Raises ClientError."""
         if not (yield from self.until(condition, timeout_s)):
             self.unflushed = False
             raise self.fail(f"the daemon says nothing for {timeout_s:g} s")
 
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
-        """Like until(), but also wait for the rest of a frame that has begun: it has made fileno() readable."""
+        """Like until(), but also wait for the rest of a partly received frame, because that frame made fileno() readable."""
         if not (yield from self.until(condition, timeout_s)) and self._decoder.held:
             begun = self._frames
             yield from self.until(lambda: self._frames > begun, self.timeout_s)
@@ -121,13 +121,13 @@ class Link:
     def _write(self) -> bool:
         try:
             count = self.socket.send(self.unsent, socket.MSG_NOSIGNAL) if self.unsent else 0
-        except OSError:  # full, or the daemon has hung up: then its last frame has the reason
+        except OSError:  # the socket is full, or the daemon has closed it and sent the reason in its last frame
             return False
         del self.unsent[:count]
         return count > 0
 
     def _read(self) -> bool:
-        """Read what has arrived, up to READS * READ bytes; False if nothing has."""
+        """Read the available data, up to READS * READ bytes. Returns False if no data has arrived."""
         for count in range(READS):
             try:
                 if not (data := self.socket.recv(READ)):
@@ -180,7 +180,7 @@ class Link:
         return event
 
     def fileno(self) -> int:
-        """Return an epoll descriptor that watches the socket, and an eventfd for what was read from the socket already."""
+        """Return an epoll descriptor. It watches the socket, and an eventfd that signals events that are already queued."""
         if self._selectable is None:
             if self.failure:
                 raise ClientError(self.failure)
@@ -199,7 +199,7 @@ class Link:
                 os.eventfd_read(self._selectable[1])
 
     def fail(self, why: str) -> ClientError:
-        """End the session, and return the error. What has arrived can still be taken."""
+        """End the session, and return the error. Queued events and messages can still be read."""
         self.failure = self.failure or f"{self.path}: {why}"
         self.changed()
         self.socket.close()

@@ -1,4 +1,4 @@
-"""What the library returns. `vars(record)` is a dict. A newer daemon may add attributes, and kinds of events."""
+"""The records that the library returns. `vars(record)` is a dict. A newer daemon may add attributes, and kinds of events."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class QuorumDevice(SimpleNamespace):
 
 
 class Event(SimpleNamespace):
-    """Something that the daemon reports by itself. Compare `kind`, or use `match` with the subclasses."""
+    """A notification that the daemon sends without a request. Compare `kind`, or use `match` with the subclasses."""
 
     kind: str
 
@@ -167,7 +167,7 @@ class SendRefused(Event):
 
 
 class Slow(Event):
-    """Kind "SLOW": this program reads too slowly, and is half way to being disconnected."""
+    """Kind "SLOW": this program reads too slowly. Its backlog is half of the limit at which the daemon disconnects it."""
 
     kind = "SLOW"
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     P = ParamSpec("P")
 
 POLL_MOST_S = 86_400
-"""poll() does not take every timeout. A longer wait uses several calls."""
+"""The longest timeout for one call of poll(), which refuses very large values. A longer wait uses several calls."""
 
 
 def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:

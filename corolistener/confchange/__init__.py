@@ -1,1 +1,1 @@
-"""One change applied to one corosync.conf text. This room joins core and coroconf; the caller provides the disk."""
+"""Applies one change to a corosync.conf text. This package connects core and coroconf; the caller provides file access."""

@@ -39,8 +39,8 @@ PUSHED = "pushed file"
 STEP_MOST = 1000
 """How much higher than the current version a pushed version may be. Versions only rise, so skipped numbers are lost."""
 FIRST_ID = 2
-"""The lowest id that a new node gets without a choice. 1 is the id in the corosync.conf that distributions install, with which
-corosync already runs on most new machines."""
+"""The lowest id that is assigned automatically to a new node. Id 1 is skipped because the corosync.conf that distributions
+install uses it, and corosync already runs with that file on most new machines."""
 HOST_NAME = re.compile(r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*")
 
 
@@ -81,7 +81,7 @@ class Draft:
 def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
     """Carry out an action; for a reload, only check that the file is the expected one. Raises ConfigError and EffectError.
 
-    If the result is DONE, `cluster` describes the file that is in place now.
+    If the result is DONE, `cluster` describes the file that is in place now (after PrepareConfig: the prepared text).
     """
     match action:
         case ReadConfig() | ReloadConfig():
@@ -103,7 +103,7 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
 
 def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     base, text = store.load()
-    edited = PushText(text)  # somebody has edited this file, and now pushes it
+    edited = PushText(text)  # an operator has edited this file, and now pushes it
     if base.id != action.base and action.change != edited:
         return Outcome(Result.FAILED, why=_differs(store, me, base, action.base))
     draft = _drafted(store, action, base, text)
@@ -152,7 +152,7 @@ def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: No
         if member not in listed:
             why = f"node {member} is running and not in this nodelist: put it back, or stop its corosync first"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
-    # An edited file that already has its new version replaces itself here.
+    # If an edited file already has its new version, `new` equals `old`, so the two are not compared.
     validate_successor(None if new == old else old, new, me, label)
 
 
@@ -225,7 +225,7 @@ def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
 
 
 def _address_or_name(text: str) -> bool:
-    """True for an IP address or a host name. The last part of a name is no number (RFC 3696, 2): this finds typing errors."""
+    """True for an IP address or a host name. A name whose last part is a number is refused as a typing error (RFC 3696, 2)."""
     try:
         return bool(ipaddress.ip_address(text))
     except ValueError:
@@ -257,7 +257,7 @@ def cluster_of(text: bytes, path: str = "corosync.conf") -> Cluster:
 
 
 def cluster_facts(facts: Facts, text: bytes) -> Cluster:
-    """Return the same facts for a file that is already parsed."""
+    """Return the facts that the core needs from a corosync.conf that is already parsed."""
     return Cluster(
         id=ConfigId(facts.config_version, hashlib.sha256(text).hexdigest()),
         name=_shown(facts.cluster_name),

@@ -1,8 +1,8 @@
 """The mode of a node after an invariant violation (safety.md, rule 10): it only keeps its VMs suspended.
 
-It feeds the watchdog while all VMs are confirmed suspended. It reads no messages of members, so the message that broke the
-decision cannot break this mode: if such a message reaches every node, all VMs are suspended and no node is reset. It only uses
-which other daemons are in the group, because a broken daemon leaves the group."""
+It feeds the watchdog while all VMs are confirmed suspended. It reads no messages of members, so the message that broke the core
+cannot break this mode: if such a message reaches every node, all VMs are suspended and no node is reset. It only tracks which
+other daemons are in the group, because a broken daemon leaves the group."""
 
 from dataclasses import dataclass, field, replace
 
@@ -45,7 +45,8 @@ class Held:
 
 @dataclass(slots=True)
 class Broken:
-    """What a broken node still does. `hypervisor`: it can have VMs. `known`: the hypervisor answers and has listed them.
+    """The state and the remaining work of a broken node. `hypervisor`: the node can have VMs. `known`: the hypervisor answers
+    and has listed them.
 
     `worthless_ms`: when a quorum of other daemons has been in the group for this time without a gap, they may have started the
     VMs that are suspended here (None: never). Then the memory here is outdated, and the VMs of the ledger (`placed`, with
@@ -66,13 +67,13 @@ class Broken:
     feed_at: Instant = Instant(0)
     others: tuple[NodeId, ...] = ()
     since: Instant | None = None
-    """Since when other daemons that form a quorum have been in the group."""
+    """The time since which other daemons that form a quorum have been in the group."""
     dropping: DropAddress | None = None
-    """How the cloud IP is removed; None if none is configured."""
+    """The action that removes the cloud IP; None if no cloud IP is configured."""
     releasing: dict[Ticket, Release] = field(default_factory=dict)
-    """What releases the master's duties, and has not ended yet."""
+    """The actions in flight that release the master's duties."""
     again: list[Release] = field(default_factory=list)
-    """What of it has failed, and is repeated at `again_at`: the other nodes rely on the end of the service here."""
+    """The failed releases. They are retried at `again_at`, because the other nodes rely on the end of the service here."""
     again_at: Instant = Instant(0)
     deadline: Instant | None = None
 
@@ -146,8 +147,8 @@ class Broken:
             each.sure, each.seen_running, each.retry_at = False, True, Instant(0)
 
     def _foreign(self, observed: ObservedInstance) -> bool:
-        """Return whether this node must not touch the instance: it has no label (core/vms/rogues), and the ledger has another
-        VM with its name, or does not know it and it is unmanaged."""
+        """Return whether this node must not touch the instance. That is the case if it has no label (core/vms/rogues), the
+        ledger does not know its VM, and it is unmanaged or has the name of another VM in the ledger."""
         vm, ours = observed.vm, self.placed.get(observed.vm.name)
         known = (ours is not None and vm.is_same(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
         return not known and not observed.generation and (ours is not None or bool(observed.unmanaged))
@@ -171,7 +172,7 @@ class Broken:
         each.stopping = False
 
     def _drop_again(self, now: Instant) -> None:
-        """Another program has put the cloud IP on this node: remove it, like a release that has failed."""
+        """Remove the cloud IP that another program has put on this node. The removal is queued like a failed release."""
         if self.dropping is not None and self.dropping not in self.again:
             self.again.append(self.dropping)
             self.again_at = Instant(now + RELEASE_AGAIN_MS)

@@ -1,4 +1,4 @@
-"""Builds the Hello that a node sends when a view is formed, with data of every room."""
+"""Builds the Hello that a node sends when a view is formed, with data from all packages of the core."""
 
 from corolistener.core.ledger import witnesses
 from corolistener.core.membership import admission

@@ -150,7 +150,7 @@ STANDING: dict[str, Check] = {
     "acting-needs-quorum": _acting_needs_quorum,
     "acting-means-elected": _acting_means_elected,
 }
-"""Invariants that a step without actions can break, too."""
+"""The invariants that are also checked after a step without actions, because such a step can violate them too."""
 CHECKS: dict[str, Check] = {
     **STANDING,
     "taking-means-acting": _taking_means_acting,

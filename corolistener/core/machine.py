@@ -269,6 +269,6 @@ class Core:
         return node.status_of(self.state, now)
 
     def objection(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
-        """Return why this VM must not start on this node now, whoever requests it; '' if it may. `uuid`: '' if unknown.
+        """Return why this VM must not start on this node now, for any requester; '' if it may. `uuid`: '' if unknown.
         `sharing`: the VMs that share a disk with it."""
         return start_check.objection(self.state, name, now, uuid, sharing)

@@ -1,4 +1,4 @@
-"""Table of the owners of tickets, and the function of each owner that takes the outcome of an action."""
+"""Passes the outcome of each action to the part of the core that owns the action's ticket."""
 
 from collections.abc import Callable
 
@@ -38,11 +38,11 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DELEGATION: delegation.finished,
     Owner.REQUESTS: orders.finished,
 }
-"""Each function returns False if its room no longer waits for this ticket."""
+"""The function that handles outcomes for each owner. It returns False if the owner no longer waits for the ticket."""
 
 
 def deliver(s: State, event: Finished, now: Instant) -> None:
-    """Pass an outcome to the owner of its ticket. Log a failure that no room waits for."""
+    """Pass an outcome to the owner of its ticket. Log a failure that no owner waits for."""
     owner, outcome = s.out.owners.pop(event.ticket, None), event.outcome
     if owner is not None and OWNERS[owner](s, event.ticket, outcome, now):
         return

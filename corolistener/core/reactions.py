@@ -1,7 +1,7 @@
-"""Table of the facts that membership reports, and the rooms that react to each fact, in this order.
+"""Table of the facts that membership reports, and the functions that react to each fact, in this order.
 
-Membership does not know these rooms. The order matters in few places: fencing comes before mastership, because how long another
-node may hold something depends on when it was last seen; and the ledger is closed before another room reads it."""
+Membership does not know these functions. The order matters in few places: fencing comes before mastership, because how long
+another node may hold something depends on when it was last seen; and the ledger is closed before another package reads it."""
 
 from collections.abc import Callable
 from typing import Any
@@ -81,7 +81,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
 
 
 def take(s: State, facts: Facts, now: Instant) -> None:
-    """Let every room react to a fact before the next fact is computed."""
+    """Run all reactions to a fact before the next fact is computed."""
     for fact in facts:
         for react in REACTIONS[type(fact)]:
             react(s, fact, now)

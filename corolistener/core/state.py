@@ -1,4 +1,4 @@
-"""`State` is the data of all rooms of one core. No room imports it: each room sees only its scope (decisions/0020)."""
+"""`State` holds all data of one core. The core's packages do not import it: each sees only its scope (decisions/0020)."""
 
 from dataclasses import dataclass
 

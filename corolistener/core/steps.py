@@ -1,4 +1,4 @@
-"""The level-triggered pass: the steps of all rooms, in the order in which they run, each with the reason for its place.
+"""The level-triggered pass: the steps of all packages of the core, in order. Each docstring explains its step's position.
 
 A step returns the times at which it must run again if no event arrives. Times that are not in the future are ignored."""
 
@@ -22,13 +22,14 @@ Deadlines = Iterable[Instant | None]
 
 
 def _departure(s: State, now: Instant) -> Deadlines:
-    """First, because every later step depends on whether this node is leaving."""
+    """Advance a graceful leave. This step runs first, because every later step depends on whether this node is leaving."""
     departure.proceed(s, now)
     return departure.deadline(s)
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
-    """Before all steps that need the lease. The heartbeat is also sent before their long messages (safety.md, rule 5)."""
+    """Maintain the view and the lease. This step runs before all steps that need the lease, so the heartbeat is also sent
+    before their long messages (safety.md, rule 5)."""
     if not s.group.joined:
         return ()
     if s.role.farewell_at is None:
@@ -39,7 +40,8 @@ def _membership(s: State, now: Instant) -> Deadlines:
 
 
 def _mastership(s: State, now: Instant) -> Deadlines:
-    """Before all work of the master, because it decides whether this node acts. The cloud IP moves before slower work."""
+    """Decide whether this node acts as master, and take or release duties. This step runs before all other work of the master,
+    which depends on that decision. So the cloud IP also moves before slower work begins."""
     service_limits.believed(s)
     ability.proceed(s, now)
     mastership.act(s, now)
@@ -51,30 +53,32 @@ def _mastership(s: State, now: Instant) -> Deadlines:
 
 
 def _configuration(s: State, now: Instant) -> Deadlines:
-    """After mastership, because corosync.conf changes only when the master has taken its duties."""
+    """Advance changes of corosync.conf. This step follows mastership, because the master must take its duties first."""
     coordinator.transaction(s, now)
     return coordinator.deadline(s)
 
 
 def _requests(s: State, now: Instant) -> Deadlines:
-    """Timeouts of operator requests. No other step depends on them."""
+    """Answer operator requests that have timed out. No other step depends on this step."""
     return *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
 
 
 def _announcements(s: State, now: Instant) -> Deadlines:
-    """After configuration, because the master readmits no node during a transaction."""
+    """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master readmits no node during a
+    transaction."""
     mastership.say(s, now)
     return (s.role.farewell_at,)
 
 
 def _ledger(s: State, now: Instant) -> Deadlines:
-    """Before the VMs, so that the write that commits a placement starts as early as possible."""
+    """Replicate the ledger. This step runs before the VM step, so that the write that commits a placement starts early."""
     replication.keep(s, now)
     return replication.deadline(s), *s.definitions.deadline()
 
 
 def _vms(s: State, now: Instant) -> Deadlines:
-    """The watchdog and the inventory come after the operations, because an operation in flight may make a VM run."""
+    """Reconcile the VMs, then feed the watchdog and send the inventory. The operations come first, because an operation in
+    flight may make a VM run."""
     reconciler.reconcile(s, now)
     watchdog.feed(s, now)
     reconciler.say(s, now)
@@ -82,26 +86,28 @@ def _vms(s: State, now: Instant) -> Deadlines:
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:
-    """Only writes to the log."""
+    """Log reminders about VMs that wait. This step only writes to the log."""
     reminders.remind(s, now)
     return reminders.deadline(s)
 
 
 def _fencing(s: State, now: Instant) -> Deadlines:
-    """Before recovery, so that a new proof and the placements that follow from it are one change of the ledger."""
+    """Track and fence lost nodes. This step runs before recovery, so that a new proof and the placements that follow from it
+    are one change of the ledger."""
     proofs.count_absence(s, now)
     agents.proceed(s, now)
     return *agents.deadline(s), *proofs.deadline(s, now)
 
 
 def _recovery(s: State, now: Instant) -> Deadlines:
-    """After this node's own VMs, so that their suspension is dispatched before a change of the ledger."""
+    """Propose the next ledger change. This step follows the VM step, so that suspensions on this node are dispatched first."""
     relocation.decide(s, now, lambda: orders.next_rows(s))
     return migration.due(s) if s.role.acting else ()
 
 
 def _corosync(s: State, now: Instant) -> Deadlines:
-    """Last, because these actions change the ring for which all other steps have decided."""
+    """Evict members, correct the expected votes, and stop or start corosync. This step runs last, because these actions change
+    the ring on which all other steps based their decisions."""
     eviction.end(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)

@@ -4,8 +4,8 @@ corosync determines the type of a key from its name and its section (exec/coropa
 of its own. They also apply to nested sections, except to known ones. If a key is written with dots outside its section,
 corosync stores any value as text, and the key has no effect: see `misplaced`.
 
-Some of these values are worse than refused: if config_version is not a number, corosync 3.1.7 fails an assertion and aborts,
-even if it already runs. Such a file must never be distributed.
+Some of these values even crash corosync: if config_version is not a number, corosync 3.1.7 fails an assertion and aborts, even
+if it already runs. Such a file must never be distributed.
 
 Whether the user of `uidgid.uid` and the group of `uidgid.gid` exist is not checked, because that depends on the machine.
 """
@@ -43,13 +43,13 @@ def number(least: int, most: int) -> Check:
 
 
 def unsigned64(value: str) -> str:
-    """Accept what strtoull accepts, which includes a minus sign."""
+    """Accept the same numbers as strtoull, which also allows a minus sign."""
     match = WHOLE.fullmatch(value)
     return "" if match and abs(int(match[1])) < 2**64 else "a number from 0 to 18446744073709551615"
 
 
 def one_of(*words: str) -> Check:
-    """Return a check that accepts exactly these words. Upper and lower case differ."""
+    """Return a check that accepts exactly these words. The check is case-sensitive."""
     return lambda value: "" if value in words else "one of " + ", ".join(words)
 
 
@@ -120,7 +120,7 @@ ONLY = {"uidgid": ("uid", "gid"), "totem.interface.member": ("memberaddr",)}
 """Sections in which only these keys are allowed."""
 
 NAMED_BY = {"logging.logger_subsys": "subsys", "logging.logging_daemon": "name"}
-"""corosync stores the content of these sections under the value of this key. A nested section makes it free memory twice."""
+"""Maps sections to the key under whose value corosync stores them. A section nested in them causes a double free."""
 
 
 def refusals(document: Document) -> list[Refusal]:

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 HOST_NAME = re.compile(r"[A-Za-z0-9._-]+")
 NUMBER = "(0[xX][0-9a-fA-F]+|[0-9]+)"
 NUMERIC = re.compile(rf"[0-9.]+|{NUMBER}(\.{NUMBER})*")
-"""Matches what the C library reads as an IPv4 address, in any notation: 10.9.0.2, 10.9.2, 0x0a090002, 012.9.0.2."""
+"""Matches text that the C library reads as an IPv4 address, in any notation: 10.9.0.2, 10.9.2, 0x0a090002, 012.9.0.2."""
 THIS_NETWORK = IPv4Network("0.0.0.0/8")
 BROADCAST = IPv4Address("255.255.255.255")
 LOOPBACK_NAMES = frozenset(("localhost", "localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"))
@@ -15,7 +15,7 @@ Address = IPv4Address | IPv6Address
 
 
 def family(text: str) -> str:
-    """The family that corosync takes the address for: "IPv4" or "IPv6"; "" for a host name."""
+    """Return the address family as corosync determines it: "IPv4" or "IPv6"; "" for a host name."""
     if ":" in text:
         return "IPv6"
     return "IPv4" if NUMERIC.fullmatch(text) else ""
@@ -38,18 +38,18 @@ def is_valid(text: str) -> bool:
 
 
 def meaning(text: str) -> str:
-    """The same text for all notations of one address or host name."""
+    """Return a canonical form, which is the same for all notations of one address or host name."""
     return str(parsed(text) or text.lower().rstrip("."))
 
 
 def is_loopback(text: str) -> bool:
-    """Whether the address, or the well-known name, is one at which a machine reaches only itself."""
+    """Return whether the text is a loopback address, or a well-known name of one such as localhost."""
     address = parsed(text)
     return meaning(text) in LOOPBACK_NAMES if address is None else address.is_loopback
 
 
 def unfit(text: str) -> str:
-    """Why no node can have this ring address; "" if a node can."""
+    """Return the reason why no node can have this ring address; "" if the address is usable."""
     address = parsed(text)
     if address is None:
         return ""

@@ -1,6 +1,6 @@
 """Converts cman's cluster.conf to a corosync.conf and to settings. Sources: cluster.conf(5), cman(5), fenced(8).
 
-Each step removes the attributes that it has converted from the tree. The rest is reported, so nothing is dropped in silence.
+Each step removes the attributes that it has converted from the tree. The rest is reported, so nothing is dropped silently.
 """
 
 import itertools
@@ -38,7 +38,7 @@ ADVICE = {
     "transport": "corosync 3 uses knet, which is unicast",
     "clean_start": "a node that may run VMs always needs a proof",
 }
-"""What replaces an element or an attribute that has no counterpart."""
+"""Advice for the administrator about each element or attribute that has no counterpart."""
 DURATIONS = (
     ("cman", "shutdown_timeout", "control", "shutdown_timeout_ms", 1, 3_600_000),
     ("fence_daemon", "post_join_delay", "fencing", "start_grace_s", 0, 3600),
@@ -50,7 +50,7 @@ Values = dict[str, str]
 
 
 class Converted(NamedTuple):
-    """The texts of the two new files, and one line for each thing that an administrator must look at."""
+    """The texts of the two new files, and notes that an administrator must review."""
 
     corosync: str
     settings: str
@@ -85,7 +85,7 @@ class _Work:
             raise ConfigError(self.path, 0, error.why) from None
 
     def number(self, attributes: Values, key: str) -> str:
-        """Take a whole number from `attributes`; '' if it is not there."""
+        """Remove a whole number from `attributes` and return it; '' if the key is missing."""
         text = attributes.pop(key, "").strip()
         if text and not (text.isascii() and text.isdigit() and len(text) <= 16):
             raise ConfigError(self.path, 0, f"{key}: expected a whole number, found {text!r}")
@@ -119,7 +119,7 @@ def convert(text: bytes, path: str) -> Converted:
     work.all("clusternodes")
     work.all("fencedevices")
     for device in work.all("fencedevices/fencedevice"):
-        device.attrib.clear()  # several nodes may have used it
+        device.attrib.clear()  # cleared only now, because several nodes may use one device
     notes = dict.fromkeys([*work.notes, *_remaining(work, root)])
     return Converted(decoded(work.document.to_bytes()), settings, list(notes))
 
@@ -138,7 +138,7 @@ def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
 
 
 def _known(attributes: Values, section: str) -> Values:
-    """Take the attributes that are keys of this section of corosync.conf."""
+    """Remove and return the attributes that are keys of this section of corosync.conf."""
     return {key: attributes.pop(key) for key in list(attributes) if key in KNOWN[section] - OBSOLETE and key[:4] != "rrp_"}
 
 
@@ -248,7 +248,7 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
 
 
 def _call(work: _Work, device: Element) -> Values:
-    """Take what fenced passed to the agent: the attributes of the <fencedevice>, and those of the node's <device>."""
+    """Return the options that fenced passed to the agent: the attributes of the <fencedevice> and of the node's <device>."""
     name = device.get("name")
     shared = next((each for each in work.root.findall("fencedevices/fencedevice") if each.get("name") == name), None)
     if shared is None or not shared.get("agent"):
@@ -263,7 +263,7 @@ def _quoted(text: str) -> str:
 
 
 def _remaining(work: _Work, element: Element) -> Iterator[str]:
-    """Yield a note for each attribute and element that no step has taken. Values may be passwords, and are not shown."""
+    """Yield a note for each attribute and element that no step has converted. Values may be passwords, and are not shown."""
     for key in element.attrib:
         yield f"{key} of <{element.tag}> is left out: {ADVICE.get(key, 'it has no counterpart')}"
     for child in element:

@@ -113,7 +113,7 @@ def _ending(document: Document) -> bytes:
 
 
 def _step(document: Document) -> bytes:
-    """The indentation of one level: that of the first section with indented content, or a tab if there is none."""
+    """Return the indentation of one level, copied from the first section with indented content. The default is a tab."""
     for section in (document.root, *(item for item in document.root.walk() if isinstance(item, Section))):
         if section.path and section.items:
             outer = document.lines[section.line - 1].before
@@ -150,5 +150,5 @@ def _model_opening(document: Document, parent: Section, siblings: Sequence[Secti
 
 
 def _after(document: Document, line: Line) -> bytes:
-    """The line ending alone, without blanks or bytes after a NUL. If the line has none, that of the file."""
+    """Return the line's ending, without blanks or bytes after a NUL. The default is the file's line ending."""
     return line.ending or _ending(document)

@@ -18,10 +18,10 @@ TOKEN_COEFFICIENT_MS = 650
 """corosync's default for totem.token_coefficient: added per node beyond the second."""
 PRIO_MAX = 2**31 - 1
 VERSION_MAX = 2**53 - 1
-"""corosync accepts 64 bits. This limit leaves room for higher versions, and JSON numbers are exact up to it."""
+"""The highest config_version. corosync accepts 64 bits, but this limit leaves room above it and is exact in JSON."""
 NODEID_MAX = 2**32 - 1
 LINKS = 8
-"""corosync 3 has links 0 to 7."""
+"""The maximum number of links: corosync 3 has links 0 to 7."""
 FLAGS = ("wait_for_all", "last_man_standing", "auto_tie_breaker", "allow_downscale")
 """The options of votequorum, besides votes and two_node (votequorum(5))."""
 ON_OFF = {"on": True, "yes": True, "1": True, "off": False, "no": False, "0": False}
@@ -89,7 +89,7 @@ def read_facts(document: Document) -> Facts:
 
 
 def _device_votes(document: Document, nodes: tuple[NodeFacts, ...]) -> int:
-    """The votes that the file gives the device, else the votes of all nodes minus one (corosync's default); 0 without one."""
+    """Return the quorum device's votes; 0 without a device. corosync's default is the votes of all nodes minus one."""
     if not document.get("quorum.device.model"):
         return 0
     return _given(document.integer("quorum.device.votes"), max(0, sum(node.votes for node in nodes) - 1))
@@ -133,7 +133,7 @@ def read_node(document: Document, section: Section) -> NodeFacts:
 
 
 def without_nodeid(document: Document) -> dict[int, str]:
-    """The nodes without nodeid, by the line of their section: what is missing, and what to write."""
+    """Return an error text with a suggested id for each node without nodeid, keyed by the line of its section."""
     nodes = document.sections("nodelist.node")
     taken = {node.get("nodeid") for node in nodes}
     free = (number for number in count(1) if str(number) not in taken)

@@ -1,4 +1,4 @@
-"""What corolistener changes in the corosync.conf of a cluster that ran without it."""
+"""Adapts the corosync.conf of a cluster that has run without corolistener."""
 
 from corolistener.coroconf.addresses import parsed
 from corolistener.coroconf.edit import remove
@@ -18,18 +18,18 @@ WRONG_VOTES = (
     "expected-votes",
     "two-node",
 )
-"""Problems that end when the line is removed. With most of these options, two parts of the cluster can be quorate at once."""
+"""The codes of problems that are fixed by removing the line. Most of these options allow two quorate parts at once."""
 
 
 def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document, list[str]]:
-    """Return the file that corolistener needs, and its changes, one text for each. Unchanged: no text.
+    """Return the file that corolistener needs, and a list with one description for each change.
 
     `here`: the node with this host name. Raises ConfigError for an error that only an administrator can correct.
     """
     changes: list[str] = []
     while (wrong := _wrong_votes(document)) is not None:
         entry = next(each for each in document.entries() if each.line == wrong.line)
-        why = wrong.text.partition("; ")[0]  # the rest is what an administrator could do
+        why = wrong.text.partition("; ")[0]  # the rest of the text is advice for an administrator
         changes.append(f"remove {entry.path}: {entry.value} ({why})")
         document = remove(document, entry)
     document = _with_names(document, {here: host_name}, changes)
@@ -64,7 +64,7 @@ def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]
 
 
 def _with_priorities(document: Document, changes: list[str]) -> Document:
-    """If no node has a priority, write down the order that holds without: the lowest id comes first."""
+    """If no node has a priority, add priorities that keep the default order: the lowest id comes first."""
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
     if any(node.prio for node in nodes):
         return document

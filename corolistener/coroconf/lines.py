@@ -23,9 +23,9 @@ from typing import NamedTuple
 
 BLANKS = b" \t"
 COMMENT = re.compile(rb"(^|[ \t])(#|//|;)|;$")
-"""Matches what looks like a comment behind a value or a brace."""
+"""Matches text that looks like a comment after a value or a brace."""
 OTHER_COMMENT = re.compile(rb"(;|//|/\*|--|<!|!)")
-"""Matches the begin of a comment in other formats."""
+"""Matches the start of a comment in other formats."""
 READ_BYTES = 511
 """The maximum number of bytes that one fgets of corosync reads, including the newline."""
 
@@ -66,7 +66,7 @@ class Line(NamedTuple):
 
 
 def remark(raw: bytes) -> str:
-    """Return what to do if this value, or text behind a brace, contains a comment or is in quotes; "" if it is not."""
+    """Return a hint if this value, or text after a brace, contains a comment or is in quotes; otherwise ""."""
     if COMMENT.search(raw):
         return "; a comment needs a line of its own, which begins with #"
     quoted = len(raw) > 1 and raw[:1] == raw[-1:] and raw[:1] in b"\"'"
@@ -74,7 +74,7 @@ def remark(raw: bytes) -> str:
 
 
 def strange(name: bytes) -> str:
-    """Return what to do with a line, or with a key, that is written as in another format; "" if nothing is known."""
+    """Return a hint if a line or a key uses the syntax of another file format; otherwise ""."""
     if OTHER_COMMENT.match(name):
         return "; a comment begins with #"
     if name.startswith(codecs.BOM_UTF8):

@@ -40,7 +40,7 @@ def info(line: int, code: str, text: str) -> Problem:
 
 
 def line_of(document: Document, path: str) -> int:
-    """The line of the last entry of `path`, which is the effective one; else of its last section; 0 if there is neither."""
+    """Return the line of the effective (last) entry of `path`. Falls back to the line of its last section, and then to 0."""
     entry = document.entry(path)
     if entry is not None:
         return entry.line
@@ -49,6 +49,6 @@ def line_of(document: Document, path: str) -> int:
 
 
 def number(document: Document, path: str, default: int = 0) -> int:
-    """The effective value of `path`. The default if it is missing or not a number, which another check reports."""
+    """Return the effective value of `path`, or `default` if it is missing or not a number. Another check reports bad values."""
     value = document.get(path)
     return int(value) if value is not None and value.isascii() and value.isdigit() else default

@@ -1,7 +1,8 @@
-"""The settings of corosync.conf that a running corosync does not take over.
+"""The settings of corosync.conf that a running corosync does not apply on a reload.
 
-Measured with corosync 3.1.7: it logs "cannot be changed at run-time" for most of them. It reads the options of votequorum
-and the port without a log line, and without an effect. In cmap, the settings that it names keep the value that is in use."""
+Measured with corosync 3.1.7: it logs "cannot be changed at run-time" for most of them. It reads the options of votequorum and
+the port without a log line, and without an effect. In cmap, the settings that it logs keep the value that is in use.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -18,25 +19,25 @@ OF_KNET = (f"{LINK}.mcastport", f"{LINK}.knet_transport")
 OF_UDP = (f"{LINK}.mcastport", f"{LINK}.mcastaddr", f"{LINK}.broadcast")
 """The settings from which corosync makes the sockets of a link, by transport. It does so only once."""
 APART = ("totem.transport", *OF_KNET, *OF_UDP)
-"""Nodes that run with different values do not hear each other."""
+"""Settings that must be equal on all nodes: nodes that run with different values cannot communicate."""
 DEFAULTS = {"totem.transport": "knet", f"{LINK}.knet_transport": "udp", f"{LINK}.broadcast": "no"}
 
 
 def changed(before: Document, after: Document) -> list[str]:
-    """Return the settings that differ and that only a restart of corosync takes over."""
+    """Return the settings that differ and that take effect only after a restart of corosync."""
     plain = [path for path in (*NAMED, *SILENT) if _value(before.get(path), path) != _value(after.get(path), path)]
     sockets = OF_UDP if after.get("totem.transport") == "udp" else OF_KNET
     return [*plain, *(path for path in sockets if _of_links(before, path) != _of_links(after, path))]
 
 
 def outdated(document: Document, running: Mapping[str, object]) -> list[str]:
-    """Return the settings with which the running corosync, by its cmap, does not do what the file says."""
+    """Return the settings whose value in the running corosync (cmap) differs from the file."""
     paths = [path for path in NAMED if path.startswith("totem.")]
     return [path for path in paths if _value(document.get(path), path) != _value(running.get(path), path)]
 
 
 def advice(paths: Iterable[str]) -> str:
-    """Return what to do so that these settings come into force."""
+    """Return instructions for the administrator on how to make these settings take effect."""
     paths = tuple(paths)
     text = f"corosync takes over {', '.join(paths)} only when it starts: `systemctl restart corosync` on every node"
     if apart := [path for path in paths if path in APART]:

@@ -46,17 +46,17 @@ def _check_values(document: Document) -> None:
 
 
 def same_for_corosync(old: bytes, new: bytes) -> bool:
-    """Whether corosync reads the same from both files, except the version. Raises ConfigError if one cannot be parsed."""
+    """Whether both files are equivalent for corosync, except for the version. Raises ConfigError if a file cannot be parsed."""
     return _read(parse(old).root) == _read(parse(new).root)
 
 
 def same_for_ring(old: bytes, new: bytes) -> bool:
-    """Whether the files differ only in what cannot break the ring. Raises ConfigError if one cannot be parsed."""
+    """Whether the files differ only in settings that cannot break the ring. Raises ConfigError if a file cannot be parsed."""
     return _read(parse(old).root, HARMLESS) == _read(parse(new).root, HARMLESS)
 
 
 def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
-    """What corosync reads in a section: the names with their values or contents, in the order of the file."""
+    """Return the items that corosync reads in a section: names with their values or contents, in file order."""
     return [
         (item.name, _read(item, ignored)) if isinstance(item, Section) else (item.key, item.value)
         for item in section.items

@@ -126,7 +126,7 @@ class Document(NamedTuple):
 
 
 def integer(document: Document, entry: Entry, least: int, most: int) -> int:
-    """The entry's value as a plain decimal number. Otherwise raises ConfigError with the line and the range."""
+    """Return the entry's value as an integer. Raises ConfigError with line and range unless it is a decimal in that range."""
     value = entry.value
     if value.isascii() and value.isdigit() and len(value) <= 20 and least <= int(value) <= most:
         return int(value)
@@ -212,7 +212,7 @@ class _Builder:
         done = self.open.pop()
         section = Section(done.path, done.name, done.line, len(self.lines) + 1, tuple(done.items))
         self.open[-1].items.append(section)
-        self.sections.setdefault(section.path, []).append(section)  # these are never nested, so they end in file order
+        self.sections.setdefault(section.path, []).append(section)  # sections of one path never nest: they end in file order
 
 
 def _check_length(path: str, name: str) -> None:

@@ -81,7 +81,7 @@ def _quorum(document: Document) -> Iterator[Problem]:
 
 
 def _device(document: Document) -> Iterator[Problem]:
-    """A quorum device excludes other options of votequorum. If expected_votes is set, its votes must be set too."""
+    """Report votequorum options that conflict with a quorum device. With expected_votes, the device's votes must be set too."""
     for key in ("two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"):
         if number(document, f"quorum.{key}"):
             line = line_of(document, f"quorum.{key}")

@@ -10,7 +10,7 @@ from corolistener.coroconf.tree import Document, Entry, Section
 
 RING_ADDRESS = re.compile(r"ring(.*)_addr")
 ONLY = {"ipv4": "IPv4", "ipv6": "IPv6"}
-"""The values of totem.ip_version that exclude a family. The others only set which answer for a host name is taken."""
+"""The values of totem.ip_version that exclude a family. The other values only set the preferred family for host names."""
 
 
 def address_problems(document: Document, nodes: tuple[Section, ...]) -> list[Problem]:
@@ -20,7 +20,7 @@ def address_problems(document: Document, nodes: tuple[Section, ...]) -> list[Pro
 
 
 def ring_addresses(nodes: Iterable[Section]) -> Iterator[Entry]:
-    """The effective ring addresses of the nodes that are not empty, in file order."""
+    """Yield the nodes' effective ring addresses in file order. Empty values are skipped."""
     for node in nodes:
         for link in range(LINKS):
             entry = node.entry(f"ring{link}_addr")
@@ -29,7 +29,7 @@ def ring_addresses(nodes: Iterable[Section]) -> Iterator[Entry]:
 
 
 def needed_family(document: Document) -> tuple[str, str]:
-    """(the only family that corosync takes, the reason); both are "" if it takes any."""
+    """Return the only address family that corosync accepts, and the reason. Both are "" if it accepts any family."""
     version = document.get("totem.ip_version")
     if version in ONLY:
         return ONLY[version], f"totem.ip_version is {version}"
@@ -81,7 +81,7 @@ def _twice(nodes: tuple[Section, ...]) -> Iterator[Problem]:
 
 
 def _families(document: Document, nodes: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report addresses of a family that corosync does not take, and links with both. The family of host names is unknown."""
+    """Report addresses of a family that corosync refuses, and links that mix IPv4 and IPv6. Host names have no known family."""
     needed, reason = needed_family(document)
     for link in range(LINKS):
         first = needed

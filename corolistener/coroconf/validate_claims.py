@@ -13,7 +13,7 @@ NOTHING = "corolistener does nothing in a part without a majority of all votes"
 
 
 def claim_problems(document: Document) -> Iterator[Problem]:
-    """Report settings with which a part of the cluster can be quorate although it does not exclude the others."""
+    """Report settings with which one part of the cluster can be quorate while another part may be quorate, too."""
     nodes = document.sections("nodelist.node")
     device = bool(document.get("quorum.device.model"))
     yield from _expected(document, nodes, device)

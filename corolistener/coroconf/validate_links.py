@@ -1,7 +1,7 @@
 """Finds problems in the interface sections of totem, which configure the links.
 
 corosync merges all sections with the same linknumber (default 0), key by key; the later value applies. A link exists if it has
-a key in such a section, or a ringN_addr in the nodelist. With udp, only link 0 and links with a bindnetaddr count.
+a key in such a section, or a ringN_addr in the nodelist. With udp, only link 0 and links with a bindnetaddr are used.
 """
 
 from collections.abc import Iterator, Mapping

@@ -9,7 +9,7 @@ from corolistener.coroconf.validate_addresses import address_problems
 from corolistener.errors import ConfigError
 
 KNET_NODEID_MAX = 65535
-"""knet has 65536 host ids, and id 0 cannot be a node."""
+"""The highest nodeid with knet. knet has 65536 host ids, and id 0 cannot be a node."""
 
 
 def node_problems(document: Document) -> list[Problem]:
@@ -90,7 +90,7 @@ def _votes(document: Document, nodes: list[NodeFacts]) -> Iterator[Problem]:
     if expected and expected != votes:
         why = f"expected_votes is {expected} and overrides the nodelist, whose votes are {votes}"
         yield warning(line_of(document, "quorum.expected_votes"), "expected-votes", why)
-    if number(document, "quorum.two_node") and len(nodes) > 2:  # the first node of a cluster has it for the second one
+    if number(document, "quorum.two_node") and len(nodes) > 2:  # a single node may set two_node, so that a second can join
         why = f"two_node is for two nodes, the nodelist has {len(nodes)}"
         yield warning(line_of(document, "quorum.two_node"), "two-node", why)
     last_standing = number(document, "quorum.last_man_standing") and not number(document, "quorum.wait_for_all")

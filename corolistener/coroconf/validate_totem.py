@@ -19,7 +19,7 @@ CRYPTO = ("crypto_cipher", "crypto_hash")
 RETRANSMITS = 4
 """corosync's default for token_retransmits_before_loss_const."""
 KNET_STEADY_MS = 1000
-"""With a shorter token, and the ping timers that knet derives from it, membership changed dozens of times a minute."""
+"""The shortest stable token timeout with knet's default ping timers. Below it, membership changed dozens of times a minute."""
 PING_STEADY_MS = 500
 
 
@@ -58,7 +58,7 @@ def _transport(document: Document, transport: str) -> Iterator[Problem]:
 
 
 def crypto(document: Document) -> tuple[str, str]:
-    """(cipher, hash), each "none" if off. As in corosync, secauth sets both, and crypto_cipher and crypto_hash override it."""
+    """Return (cipher, hash), each "none" if off. As in corosync, secauth sets both; the crypto_* keys override it."""
     on = document.get("totem.secauth") == "on"
     cipher = document.get("totem.crypto_cipher") or ("aes256" if on else "none")
     return cipher, document.get("totem.crypto_hash") or ("sha256" if on else "none")
@@ -76,7 +76,7 @@ def _crypto(document: Document, transport: str) -> Iterator[Problem]:
 
 
 def _secauth(document: Document) -> Iterator[Problem]:
-    """Report what the old key secauth does here. corosync takes every value but "on" for "off", without a word."""
+    """Report the effect of the old key secauth. corosync silently treats every value except "on" as "off"."""
     entry = document.entry("totem.secauth")
     if entry is None:
         return

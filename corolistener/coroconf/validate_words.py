@@ -1,4 +1,4 @@
-"""Finds mistyped and misplaced names of keys and sections. corosync stores any name without a word, and never reads it."""
+"""Finds mistyped and misplaced names of keys and sections. corosync silently stores an unknown name and never reads it."""
 
 import re
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from corolistener.coroconf.validate_logging import AT_THE_TOP, EVERYWHERE
 ALIKE = 0.7
 """How similar a mistyped word must be to a known one, as difflib measures it: 0 to 1."""
 STEM = 4
-"""A word that begins with a known one, or with which a known one begins, is similar if the shorter one has this length."""
+"""The minimum length of a prefix: two words are similar if one is a prefix of the other and has at least this length."""
 LOGFILE = "logfile to_file tags"
 WORDS = {
     "totem": "cluster_name secauth keyfile key link_mode transport clear_node_high_bit block_unlisted_ips vsftype rrp_mode"
@@ -47,7 +47,7 @@ KNOWN = {path: frozenset((*words.split(), *RULES.get(path, ()))) for path, words
     "totem.interface.member": frozenset(("memberaddr",))
 }
 MAIN = ("totem", "totem.interface", "quorum", "nodelist.node", "logging")
-"""The sections in which a key of another section is looked for."""
+"""The sections that are searched to find out where a misplaced key belongs."""
 SERIES = re.compile(r"(port)[0-9]+|(exec_).+|(ring)[0-9]+_addr")
 MEANT = {
     "nodelist.node": {
@@ -60,11 +60,11 @@ MEANT = {
     },
     "totem": {"name": "cluster_name", "version_config": "config_version"},
 }
-"""Words that are known elsewhere, or not similar enough, with the word of this section that is meant."""
+"""For each section, maps common wrong keys to the intended key. The search for similar words would not find these keys."""
 
 
 def word_problems(document: Document) -> Iterator[Problem]:
-    """Report names of keys and sections that nobody reads, with the known name that was probably meant."""
+    """Report names of keys and sections that no program reads, with the known name that was probably meant."""
     yield from _sections(document.root, "")
     for entry in document.root.entries:
         yield from _key(entry, "")
@@ -104,7 +104,7 @@ def _key(entry: Entry, path: str) -> Iterator[Problem]:
 
 @lru_cache(maxsize=4096)
 def _judged(key: str, path: str) -> tuple[bool, str]:
-    """(whether the key is probably a mistake, the text of the problem); the text is "" if the key is known in this section."""
+    """Return whether the key is probably a mistake, and the problem's text. The text is "" if this section has such a key."""
     series = SERIES.fullmatch(key)
     known = KNOWN.get(path, frozenset())
     if key in known or (series is not None and series[series.lastindex or 0] in known):

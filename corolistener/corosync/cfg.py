@@ -32,7 +32,7 @@ class ShutdownRequested(NamedTuple):
 
 
 class Link(NamedTuple):
-    """One knet link from this node to another. `connected` is only knet's opinion, never a proof. `mtu` is in bytes.
+    """One knet link from this node to another. `connected` is knet's estimate, never a proof. `mtu` is in bytes.
 
     The addresses are text from knet. An IPv6 address ends in `%` and the index of its interface.
     """
@@ -46,7 +46,7 @@ class Link(NamedTuple):
 
 
 class NodeStatus(NamedTuple):
-    """What knet knows about a node. `links` are the enabled links. The onwire versions are those of knet's protocol."""
+    """knet's status of a node. `links` are the enabled links. The onwire versions are those of knet's protocol."""
 
     node: int
     reachable: bool
@@ -100,7 +100,7 @@ class Cfg(Handle):
         return tuple(_address(addresses[i]) for i in range(count[0]))
 
     def node_status(self, node: int) -> NodeStatus:
-        """What knet knows about a node and its links. Raises FailedOperation for a node that is not configured."""
+        """Return knet's status of a node and its links. Raises FailedOperation for a node that is not configured."""
         status = ffi.new("struct corosync_cfg_node_status_v1 *")
         self._call(lib.corosync_cfg_node_status_get, node, lib.CFG_NODE_STATUS_V1, status)
         links = enumerate(status.link_status[i] for i in range(lib.CFG_MAX_LINKS))

@@ -50,7 +50,7 @@ class Type(IntEnum):
 
 
 class Event(IntFlag):
-    """The events of a key."""
+    """The kinds of change to a key that can be tracked."""
 
     DELETED = 1
     MODIFIED = 2
@@ -90,7 +90,7 @@ _library = Library(ffi, lib.cmap_fd_get, lib.cmap_dispatch, lib.cmap_finalize, l
 class Cmap(Handle):
     """A connection to one of corosync's maps. After track_add(), dispatch() returns KeyChanged.
 
-    A key has 3 to 255 of the characters a-z A-Z 0-9 . _ - / : corosync checks this when a key is created: NameTooLong.
+    A key has 3 to 255 of the characters a-z A-Z 0-9 . _ - / and the colon. Creating any other key raises NameTooLong.
     """
 
     def __init__(self, which: Map = Map.ICMAP) -> None:

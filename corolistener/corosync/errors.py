@@ -41,7 +41,7 @@ class Timeout(CsError):
 
 
 class TryAgain(CsError):
-    """No fault: the membership is changing, or a queue is full. The caller must retry, with its own deadline."""
+    """A temporary condition: the membership is changing, or a queue is full. The caller must retry, with its own deadline."""
 
     status, name, meaning = 6, "CS_ERR_TRY_AGAIN", "not now, try again"
 
@@ -55,7 +55,7 @@ class NoMemory(CsError):
 
 
 class BadHandle(CsError):
-    """Also raised by every call on a closed handle, without a request to corosync."""
+    """The handle is not valid. Every call on a closed handle also raises this, without a request to corosync."""
 
     status, name, meaning = 9, "CS_ERR_BAD_HANDLE", "the handle is closed or was never open"
 

@@ -31,7 +31,7 @@ class Inbox:
 
 
 class Library:
-    """The common functions of one library, which have other names in each library, and the inboxes of its open handles."""
+    """One C library: its fd_get, dispatch and finalize functions under common names, and the inboxes of its open handles."""
 
     def __init__(
         self,
@@ -145,7 +145,10 @@ def encoded(name: str | bytes) -> bytes:
 
 
 def c_string(call: str, name: str, most: int) -> bytes:
-    """`name` for a C function that copies it into `most` bytes unchecked. Raises NameTooLong, or InvalidParam for a NUL."""
+    """Encode `name` for a C function that copies it into a fixed buffer without checking its length.
+
+    Raises NameTooLong if the name has more than `most` bytes, and InvalidParam if it contains a NUL.
+    """
     raw = encoded(name)
     if len(raw) > most:
         raise NameTooLong(call)

@@ -117,7 +117,7 @@ class VoteQuorum(Handle):
         return self._dispatch()
 
     def getinfo(self, node: int) -> Info:
-        """What votequorum knows about `node`; 0 is this node. Raises NotExist for a node that it has never seen."""
+        """Return the votes and state of `node`; 0 is this node. Raises NotExist for a node that it has never seen."""
         info = ffi.new("struct votequorum_info *")
         self._call(lib.votequorum_getinfo, node, info)
         return Info(
@@ -156,8 +156,8 @@ class VoteQuorum(Handle):
     def qdevice_register(self, name: str) -> None:
         """Register a quorum device for this node. It is dead until the first poll. Raises Exist if another one is registered.
 
-        It counts only if `quorum.device.model` is configured. It does not belong to this connection: every program that knows
-        the name can poll and unregister it.
+        Its votes are counted only if `quorum.device.model` is configured. It does not belong to this connection: every program
+        that knows the name can poll and unregister it.
         """
         self._call(lib.votequorum_qdevice_register, _device("votequorum_qdevice_register", name))
 

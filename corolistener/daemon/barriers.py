@@ -14,14 +14,14 @@ from corolistener.errors import RequestRefused
 from corolistener.wire.ports import Reached, Withdrawn
 
 NODES_MOST = 128
-"""CPG_MEMBERS_MAX of corosync."""
+"""Maximum number of nodes at a barrier: corosync's CPG_MEMBERS_MAX."""
 WAITING_MOST = 128
-"""Barriers at which the programs of one node may wait at a time. Root may use twice as many."""
+"""Maximum number of barriers at which the programs of one node may wait at a time. Root may use twice as many."""
 End = tuple[int, ...] | RequestRefused
 
 
 class Barriers:
-    """Registers its request in `sessions`."""
+    """Answers the request `barrier`. The constructor registers this request in `sessions`."""
 
     def __init__(self, sessions: Sessions, ring: PortRing) -> None:
         self._ring = ring
@@ -78,7 +78,10 @@ class Barriers:
             self._send(outcome)
 
     def changed(self, old: Outlook, new: Outlook) -> None:
-        """End the waits that the group will not end: a daemon that hangs or is disallowed stays in the group."""
+        """Fail the waiting requests if corosync or a member is lost, or if this node is disallowed.
+
+        The CPG group does not end all of these waits, because a daemon that hangs or is disallowed stays in the group.
+        """
         lost = (set(old.members) - set(new.members)) & self._ring.table.members
         for reached, _ in self._waiting.values():
             if not new.connected:

@@ -39,7 +39,7 @@ async def tell(node: Node) -> None:
 
 
 def _compared(node: Node, timeout_s: float) -> PullResult | None:
-    """Compare the file with those of the other nodes. None if this fails."""
+    """Compare corosync.conf with the files of the other nodes. Return None if the comparison fails."""
     cluster = node.settings.cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     try:

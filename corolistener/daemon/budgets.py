@@ -1,4 +1,4 @@
-"""Limits what clients cost: connections, time of the event loop, memory and log lines (docs/safety.md, rule 6).
+"""Limits the resources of clients: connections, time of the event loop, memory and log lines (docs/safety.md, rule 6).
 
 There are three classes of clients. Each has a budget of its own, so no class waits behind another one.
 """
@@ -20,38 +20,38 @@ class Limits(NamedTuple):
     """The limits of one class of clients."""
 
     places: int
-    """Connections."""
+    """Maximum number of connections."""
     places_each: int
-    """Connections of one user."""
+    """Maximum number of connections of one user."""
     share: float
-    """Part of the loop's time."""
+    """Maximum fraction of the event loop's time."""
     frame: int
-    """Bytes of one request."""
+    """Maximum size of one request in bytes."""
     unread: int
-    """Bytes that wait for one client."""
+    """Maximum number of unsent bytes for one client."""
     held: int
-    """Bytes in the buffers of all clients. An answer that clients share counts once."""
+    """Maximum number of bytes in the buffers of all clients. An answer that clients share counts once."""
     evicts: bool = False
     """Whether a new connection replaces an idle one if there is no room."""
 
 
 ADMINS = Limits(128, 128, 1.0, MOST, 32 * MIB, 128 * MIB)
-"""Root on the admin socket: the command line and libvirt's hook."""
+"""The limits for root on the admin socket: the command line and libvirt's hook."""
 PROGRAMS = Limits(2048, 2048, 0.25, CLIENT_MOST, 32 * MIB, 64 * MIB)
-"""Root on the client socket."""
+"""The limits for root on the client socket."""
 READERS = Limits(2048, 1280, 0.1, CLIENT_MOST, 8 * MIB, 16 * MIB, evicts=True)
-"""All other users."""
+"""The limits for all other users."""
 PIECE_COST = 200
 """Bytes of memory that a queued piece needs besides its content."""
 NOTE_S = 10.0
-"""A class causes at most one log line for each code in this many seconds. It shows how often the code occurred."""
+"""Minimum seconds between two log lines with the same code and class of clients. A line shows how often the code occurred."""
 SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
 SHARED = ("status", "vms", "plan")
 """Verbs for which all readers get the same answer within SNAPSHOT_S."""
 
 
 class Client(Protocol):
-    """What a budget needs of daemon/connection."""
+    """The interface that a budget needs from a connection (daemon/connection)."""
 
     uid: int
 
@@ -76,9 +76,9 @@ class Budget:
         """The clients with data in a buffer, in the same order."""
         self._users: Counter[int] = Counter()
         self._sharers: Counter[int] = Counter()
-        """By the id of unsent bytes: the number of queues that contain them."""
+        """The number of queues that contain each unsent bytes object, by the id of the object."""
         self._told: dict[str, tuple[float, int]] = {}
-        """By code: the time of its last log line, and how often it occurred since."""
+        """For each code: the time of its last log line, and how often the code has occurred since then."""
 
     def note(self, code: str, fields: dict[str, str]) -> None:
         """Write to the log, at most once in NOTE_S for each code."""

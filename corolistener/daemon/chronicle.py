@@ -1,7 +1,7 @@
-"""Records what the log does not have: the core's actions, its answers about nodes and VMs, and the limits of incidents.
+"""Records data that is not in the log: the core's actions, the state of nodes and VMs, and the start and end of incidents.
 
-These entries have the severity DEBUG, so only the store gets them. During a step, this module only remembers things. It writes
-them later, so that a takeover does not wait.
+These entries have the severity DEBUG, so only the store gets them. During a step, this module only collects data. It writes the
+entries later, so that a takeover does not wait.
 
 An incident begins when a node is lost, or when this node loses its lease. Its id is the epoch of the last primary view before
 that: all members of this view know it, on both sides of a partition, so they need no message to agree.
@@ -53,8 +53,8 @@ class Loss:
 
 @dataclass(slots=True)
 class Incident:
-    """An incident that is not over. `first`, `last`: the ids of its losses. `leased`: this node kept its lease. `vms`: those
-    that do not run again yet."""
+    """An incident that is not over. `first`, `last`: the ids of its first and last loss. `leased`: this node kept its lease.
+    `vms`: the VMs that do not run again yet."""
 
     first: str
     last: str
@@ -64,7 +64,7 @@ class Incident:
 
 
 class Chronicle:
-    """Follows one core. `status` returns the answer to the request `status`, and `now` the ms since the boot."""
+    """Records the history of one core. `status` returns the answer to the request `status`. `now` returns ms since the boot."""
 
     def __init__(self, core: Core, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
@@ -123,7 +123,7 @@ class Chronicle:
     def _lost(self, loss: Loss) -> None:
         status, ring, incident = self._status(), self._core.state.group.ring, self._incident
         leased = loss.leased and status["quorate"] and status["lease"]["valid"]
-        # A node that was cut off does not know whether its incident is still that of the others.
+        # A node that was cut off does not know whether the other nodes are still in the same incident.
         if incident is None or not (incident.leased or incident.last == loss.incident):
             incident = self._incident = Incident(loss.incident, loss.incident, loss.heard, leased)
         incident.last, incident.leased = loss.incident, leased
@@ -134,8 +134,8 @@ class Chronicle:
             self._write("incident-vm", loss.heard, ring, vm=name, node=node, state="lost")
 
     def survey(self) -> Iterator[None]:
-        """Ask the core about everything, and write the answers that have changed. Yields after each short piece of work: the
-        core may take steps there."""
+        """Read the state of the cluster, the nodes and the VMs from the core, and write the changes. Yields after each short
+        piece of work, so that the core can take steps in between."""
         self.flush()
         status, page = self._status(), vms_frame(self._core.state, {"most": PAGE}, ())
         cluster, nodes = overview(status, page["nodes"])

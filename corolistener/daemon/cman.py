@@ -9,7 +9,7 @@ from corolistener.daemon.votes import VoteRequests
 
 
 def serve(operators: Operators, sessions: Sessions) -> Shutdown:
-    """Register all these requests. The caller runs the tracker of the result, and waits until the result is finished."""
+    """Register these requests, and return the `Shutdown`. The caller must run its tracker and await its `finished()`."""
     node = operators.node
     shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change))
     RosterRequests(node, sessions, node.config_file.versions.read, shutdown.begun)

@@ -25,8 +25,8 @@ SETTLE_S = 0.1
 async def read(node: Node, path: str) -> Cluster:
     """Return the facts of corosync.conf for the core. An edited file is only reported.
 
-    It counts if corosync already runs it, or if this node has not agreed on a file with others yet. If another file is
-    installed while this one is read, it is read again.
+    An edited file is accepted if corosync already runs it, or if this node has not agreed on a file with others yet. If another
+    file is installed during the read, the read is repeated.
     """
     state = node.pump.core.state
     while True:
@@ -47,7 +47,7 @@ async def read(node: Node, path: str) -> Cluster:
 
 
 async def watch(node: Node) -> None:
-    """Report an edit within a second, and its replacement. Record rollbacks. Runs until cancelled."""
+    """Report an edit within a second, and report when an edited file is replaced. Record rollbacks. Runs until cancelled."""
     file = node.config_file
     file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
     with contextlib.suppress(ConfigError):
@@ -66,7 +66,7 @@ async def watch(node: Node) -> None:
 
 
 async def _look(node: Node) -> None:
-    """Remember the file if the core knows it. Otherwise keep the remembered text beside it, and report the edit."""
+    """Cache the text of corosync.conf if the core knows this file. Otherwise save the cached text and report the edit."""
     versions, state = node.config_file.versions, node.pump.core.state
     with contextlib.suppress(ConfigError):
         found, text = await detached(versions.load)
@@ -89,7 +89,7 @@ async def _record_rollback(node: Node) -> None:
     if last.lost and node.pump.core.state.in_force.file.version <= last.version:
         return  # the master's change is not committed yet
     undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
-    with contextlib.suppress(EffectError):  # the log has it too
+    with contextlib.suppress(EffectError):  # the rollback is also in the log
         await detached(partial(file.versions.record, undone))
         file.undone = undone
 

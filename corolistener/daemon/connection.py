@@ -1,7 +1,7 @@
 """The connection of one client to a control socket.
 
-It reads and writes only in its turn (daemon/budgets). That is why it uses no asyncio transport: a transport reads whenever data
-arrives, and copies every unsent answer.
+The connection reads and writes only in its time slices (daemon/budgets). So it uses no asyncio transport: a transport reads
+whenever data arrives, and copies every unsent answer.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ REQUESTS = 16
 """Maximum unanswered requests of one connection; further ones are answered with `busy`."""
 READ = 64 * 1024
 TURN_S = 0.001
-"""Seconds for which one turn takes messages for ports. A request ends the turn."""
+"""Maximum seconds for which one time slice reads messages for ports. A request ends the time slice."""
 PIECES = 256
 """Maximum pieces in one write."""
 KERNEL_BUFFER = 64 * 1024
@@ -33,7 +33,7 @@ KERNEL_BUFFER = 64 * 1024
 
 
 class _Piece(NamedTuple):
-    """Bytes that wait for the client. `last`: they end a frame. `answer`: they end an answer."""
+    """Bytes that are queued for the client. `last`: they end a frame. `answer`: they end an answer."""
 
     data: bytes
     last: bool = True
@@ -57,7 +57,7 @@ class Connection:
         """Bytes of the first unsent piece that are written."""
         self._unsent_bytes = self._unsent_answers = self._input_bytes = 0
         self._ignored = 0
-        """Events and progress reports that were queued since the client last read anything."""
+        """The number of events and progress reports that were queued since the client last read anything."""
         self._blocked = self._reading = self._warned = self._ending = self._gone = False
         own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BUFFER)
 
@@ -91,7 +91,7 @@ class Connection:
             self._budget.held += self._input_bytes - before
             self._budget.check(self, behind=self._blocked or self._input_bytes > 0)
 
-    # From the client
+    # Input from the client
 
     def _await_input(self) -> None:
         self._reading = True
@@ -103,7 +103,7 @@ class Connection:
         self._wake()
 
     def _read(self) -> None:
-        """Take one request, or messages for TURN_S."""
+        """Read and handle one request, or messages for at most TURN_S seconds."""
         end = time.monotonic() + TURN_S
         while not self.session.paused:
             try:
@@ -169,7 +169,7 @@ class Connection:
             self._refuse(number, "too-big", str(error))
         except CorolistenerError as error:
             self._refuse(number, error.code if isinstance(error, RequestRefused) else "failed", str(error))
-        except Exception as error:  # noqa: BLE001 - one request must not end the daemon; the log gets what happened
+        except Exception as error:  # noqa: BLE001 - one request must not end the daemon; the error is logged
             self._tell("control-error", verb=request.verb, why=repr(error))
             self._refuse(number, "internal", f"{request.verb} failed inside the daemon; its log says why")
 
@@ -178,7 +178,7 @@ class Connection:
         if self._ending:
             self._wake()
 
-    # To the client
+    # Output to the client
 
     def _refuse(self, number: int | None, code: str, text: str) -> None:
         self._reply(encode({"id": number, "error": {"code": code, "text": one_line(text)}}))
@@ -213,7 +213,7 @@ class Connection:
         self._budget.count(piece.data, sign)
 
     def _flush(self) -> None:
-        """Write once. If something is left, the next turn comes when the socket has room."""
+        """Write to the socket once. If data is left, writing continues when the socket is writable again."""
         if self._blocked or not self._unsent:
             return
         pieces = [memoryview(piece.data) for piece in islice(self._unsent, PIECES)]

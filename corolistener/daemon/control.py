@@ -30,13 +30,13 @@ Frame = dict[str, Any]
 
 BACKLOG = 128
 ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
-"""Least pause after each connection to the client socket, and pause after a failed accept. The first limits a flood of
-connections to a tenth of the loop's time. It does not delay the admin socket."""
+"""Minimum pause after each connection to the client socket, and the pause after a failed accept, in seconds. The first pause
+limits a flood of connections to a tenth of the loop's time. It does not delay the admin socket."""
 OWN_DESCRIPTORS = 1024
 """Connections to the client socket get descriptors from this number on. So they cannot use up the descriptors that the ledger
 needs, and libraries that call select() still get numbers that it accepts."""
 NOT_LOGGED = ("quorum-device", "quorum-device-poll")
-"""Admin requests that a program repeats every few seconds."""
+"""Admin requests that are not logged, because a program repeats them every few seconds."""
 FULL = encode({"id": None, "error": {"code": "full", "text": "too many connections; `corolistener services` lists them"}})
 PEERCRED = struct.Struct("iII")
 PRIVATE = ".control"
@@ -165,7 +165,7 @@ class ControlServer:
         await asyncio.sleep(0)
 
     async def _answer(self, request: Request) -> bytes:
-        """Return the JSON of the answer. Raises RequestRefused, and what `Handler.request` raises."""
+        """Return the JSON of the answer. Raises RequestRefused, and the exceptions of `Handler.request`."""
         verb, peer = request.verb, request.session.peer
         if verb not in VERBS:
             raise RequestRefused("unknown-verb", f"this daemon does not know {shown(verb)}")
@@ -191,7 +191,7 @@ class ControlServer:
 
 
 def _allow_descriptors() -> int:
-    """Raise the limit of open files for all places, as far as permitted; systemd's default is 1024. Returns the limit."""
+    """Raise the limit of open files for all connections, as far as permitted, and return it. systemd's default is 1024."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     soft = max(soft, min(hard, OWN_DESCRIPTORS + PROGRAMS.places + READERS.places + 1))
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))

@@ -1,4 +1,4 @@
-"""Answers the request `debug`: log levels at run time. They do not change what the store of events keeps."""
+"""Answers the request `debug`, which sets log levels at run time. The levels do not affect the store of events."""
 
 import asyncio
 import logging
@@ -20,11 +20,11 @@ from corolistener.wire import values
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2
 SHOWN_MOST = 1000
-"""Characters of an event, and of its actions, in a log line."""
+"""Maximum number of characters that a log line shows of an event, and of its actions."""
 
 
 class Debugging:
-    """Filters the log by the level of each room, and writes the debug lines."""
+    """Filters the log by the level of each component (ROOMS), and writes the debug lines."""
 
     def __init__(self, node: Node, sessions: Sessions) -> None:
         self._node = node

@@ -183,8 +183,8 @@ class Estate:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 
     def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
-        """Update the list of managed VMs, and what they need, if the ledger has changed. libvirt's hook reads this list, which
-        must be there even if no daemon runs."""
+        """Update the list of managed VMs and their needs if the ledger has changed. libvirt's hook reads this list, so the list
+        must exist even if no daemon runs."""
         if self.hypervisor is not None:
             self.guarded.tell(version, rows)
             if version != self._told:

@@ -31,7 +31,7 @@ class Guarded:
 
     def __init__(self, state: Path, text: Callable[[VmName, str], bytes], log: Log) -> None:
         self.silent: bool | None = None
-        """True if the hook did not ask about the last start that this daemon ordered. None before the first start."""
+        """True if libvirt's hook did not contact this daemon when the daemon last started a VM. None before the first start."""
         self._state, self._text, self._log = state, text, log
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
@@ -94,14 +94,14 @@ class Guarded:
     # -- the hook
 
     def asked(self, name: VmName) -> None:
-        """Record a question of the hook: it proves that libvirt calls the hook. If the list was deleted, write it again."""
+        """Record a request of the hook, which proves that libvirt calls the hook. Rewrite the list if it was deleted."""
         self._unasked.discard(name)
         self.silent = False
         if self._wanted is not None and not Path(self._state, managed.NAME).is_file():
             self._wanted = None
 
     def watching(self, perform: Perform) -> Perform:
-        """Return `perform` with a check: if the hook did not ask about a start, this is logged once."""
+        """Wrap `perform` with a check that logs once if a VM starts without a request from libvirt's hook."""
 
         async def watched(action: TicketedAction) -> Outcome:
             if not isinstance(action, StartVm) or action.vm.name not in self._written:

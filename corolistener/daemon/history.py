@@ -19,17 +19,17 @@ from corolistener.engine.pump import Pump
 from corolistener.ids import NodeId
 
 CLOSE_S = 1.0
-"""How long the end of the daemon may wait for the disk. It is short, because a restart must not take restart_ms."""
+"""Seconds that a stopping daemon waits for the disk. This time is short, because a restart must take less than restart_ms."""
 AFTER_S = 0.1
-"""How long after a step the chronicle begins to work. By then, a new master has the cloud IP."""
+"""Seconds between a step of the core and the writing of its history. By then, a new master has the cloud IP."""
 REST = 20
-"""After each piece of work, the chronicle rests this many times as long. So it takes at most 5 % of the event loop."""
+"""Ratio of the chronicle's sleep time to its work time. So the chronicle uses at most 5 % of the event loop's time."""
 INTAKE = "events"
 """Name of the file in the run directory (effects/store/intake)."""
 
 
 class History:
-    """The events of this daemon. They wait in memory until `start`."""
+    """Records the events of this daemon. They are queued in memory until `start` is called."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
         place, limits = settings.events(), Limits(settings.store.retention_days, settings.store.retention_events)
@@ -37,7 +37,7 @@ class History:
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)
         log.keep = self._keep
-        self._words.tell()  # at once, before a new danger replaces them
+        self._words.tell()  # log the stored reason for a reset now, before a new reason overwrites it
 
     def start(self) -> None:
         if self._recorder is not None:
@@ -67,7 +67,7 @@ class History:
             chronicle.flush()
 
     def close(self) -> None:
-        """Write what waits. Blocks for at most CLOSE_S."""
+        """Write the queued events. Blocks for at most CLOSE_S."""
         end = time.monotonic() + CLOSE_S
         if self._recorder is not None:
             self._recorder.close(CLOSE_S)
@@ -84,7 +84,7 @@ class History:
 
 
 async def _gently(pieces: Iterator[None]) -> None:
-    """Do the pieces of some work, and rest after each."""
+    """Run the iterator to its end, and sleep after each piece of work."""
     done = False
     while not done:
         began = time.thread_time()

@@ -21,7 +21,8 @@ OPTION_FORM = re.compile(r"[A-Za-z0-9_-]+")
 
 
 class Kind(NamedTuple):
-    """`expected` completes "expected ...". `accept` returns the value to keep or raises ValueError. `secret`: never show it."""
+    """A kind of value. `expected` completes the error text "expected ...". `accept` returns the value to keep, or raises
+    ValueError. `secret`: the value must never be shown."""
 
     expected: str
     accept: Callable[[object], object]
@@ -158,7 +159,7 @@ def _storage(value: object) -> str:
 
 
 def _store(value: object) -> str:
-    """Return the URL of a store. A password is refused, because the settings are no place for it."""
+    """Return the URL of a store. A password is refused, because the settings must not contain it."""
     url = _text(value)
     if url == OFF:
         return url
@@ -171,7 +172,7 @@ def _store(value: object) -> str:
 
 
 def one_of(*words: str) -> Kind:
-    """One of these words."""
+    """Return the kind that accepts one of these words."""
 
     def accept(value: object) -> str:
         if not isinstance(value, str) or value not in words:
@@ -188,7 +189,7 @@ def _flag(value: object) -> bool:
 
 
 def whole(least: int, most: int, unit: str = "") -> Kind:
-    """A whole number within limits."""
+    """Return the kind that accepts a whole number from `least` to `most`."""
 
     def accept(value: object) -> int:
         if type(value) is not int or not least <= value <= most:
@@ -199,7 +200,7 @@ def whole(least: int, most: int, unit: str = "") -> Kind:
 
 
 def seconds(least: float, most: float) -> Kind:
-    """A time in seconds, fractions allowed."""
+    """Return the kind that accepts a duration in seconds, also with a fraction."""
 
     def accept(value: object) -> float:
         if type(value) not in (int, float) or not least <= float(str(value)) <= most:
@@ -210,7 +211,7 @@ def seconds(least: float, most: float) -> Kind:
 
 
 def milliseconds(least: int, most: int) -> Kind:
-    """A duration in whole milliseconds."""
+    """Return the kind that accepts a duration in whole milliseconds."""
     return whole(least, most, "milliseconds")
 
 

@@ -42,8 +42,8 @@ def keep(settings: Settings, path: str | None) -> None:
 
 
 def load(path: str | None) -> tuple[Settings, ConfigError | None]:
-    """Return the settings, or the last good settings of the same file and its current error. Raises ConfigError if there are
-    none, or if a user other than root can change one of their programs."""
+    """Return the settings. If the file cannot be used, return its last good settings and the error. Raises ConfigError if no
+    last good settings exist, or if a user other than root can change one of their programs."""
     try:
         return settings_module.load_to_run(path), None
     except ConfigError as error:
@@ -56,8 +56,8 @@ def load(path: str | None) -> tuple[Settings, ConfigError | None]:
 def daemons_directory(path: str | None) -> str | None:
     """Return the run directory of a daemon that was started with this file, which is unusable now; None if not known.
 
-    The usual file may be readable only by root, because of passwords. Its daemon is in the usual place unless the file
-    says more.
+    The default file may be readable only by root, because of passwords. Its daemon uses the default run directory, unless the
+    file names another directory.
     """
     kept = _kept(path)
     usual = Paths().run if path in (None, PATH) else None

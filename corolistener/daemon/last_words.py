@@ -1,4 +1,5 @@
-"""Chooses the last words of this node from its log entries, and logs those of the boot before (effects/store/last_words)."""
+"""Stores the log entries that explain a possible reset of this node, and logs them after a reboot
+(effects/store/last_words)."""
 
 from collections import deque
 from datetime import UTC, datetime
@@ -11,14 +12,14 @@ from corolistener.effects.store.last_words import WordsFile, read
 from corolistener.effects.store.record import CLUSTER_STATE, LAST_WORDS, LOSS, Record
 
 DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.value)
-"""After these entries, the node may be fenced or reset. A later one in this list explains more."""
+"""Log codes after which the node may be fenced or reset. A later code in this list is preferred, because it explains more."""
 LINES, LINE_MOST = 8, 300
 RECENT_MS = 60_000
-"""Warnings that came at most this time before the danger may be its cause."""
+"""Warnings up to this many ms before an entry of DANGERS are stored with that entry, because they may be its cause."""
 
 
 class LastWords:
-    """The last words in the state directory `directory`. `boot`: the id of this boot. The constructor blocks."""
+    """Keeps the reason for a possible reset in the state directory. `boot`: the id of this boot. The constructor blocks."""
 
     def __init__(self, directory: str, boot: str, log: Log) -> None:
         self._boot, self._log, self._found = boot, log, read(directory)
@@ -28,19 +29,19 @@ class LastWords:
         self._incident = ""
 
     def tell(self) -> None:
-        """Log the words of an earlier boot, once. Words of this boot stay on the disk, because the danger may not be over."""
+        """Log the reason that an earlier boot stored, once. A reason of this boot stays on disk: a reset is still possible."""
         if self._found and self._found.get("boot") != self._boot:
             self._log.say("last-words", **{name: self._found.get(name, "") for name in ("at", "why", "warnings", "incident")})
             self.safe()
 
     def safe(self) -> None:
-        """Remove the words, because the danger is over."""
+        """Remove the stored reason, because no reset is expected any more."""
         if self._danger is not None or self._found:
             self._danger, self._found = None, {}
             self._file.put({})
 
     def heard(self, record: Record) -> None:
-        """Take note of a log entry. Any thread may call this. Never waits."""
+        """Update the stored reason from a log entry. Any thread may call this. Never blocks."""
         code, danger = record.code, self._danger
         if code in (LOSS, CLUSTER_STATE):
             self._incident = dict(record.fields)["incident" if code == LOSS else "epoch"]
@@ -61,7 +62,7 @@ class LastWords:
             self._write(danger)
 
     def close(self, limit_s: float) -> None:
-        """Wait for the disk, for at most this time."""
+        """Wait at most `limit_s` seconds until the file is written."""
         self._file.close(limit_s)
 
     def _write(self, danger: Record) -> None:

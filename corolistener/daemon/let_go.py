@@ -1,4 +1,4 @@
-"""`corolistener let-go`: releases what a daemon of this node held, if no daemon will take it over (safety.md, rule 4).
+"""`corolistener let-go`: releases the duties of a former daemon, if no daemon will take them over (safety.md, rule 4).
 
 It needs no settings, because the daemon has recorded the names of everything that it may hold (effects/held). systemd calls
 it after each end of the daemon (ExecStopPost=). If the next daemon process takes everything over, it does nothing.
@@ -65,11 +65,11 @@ def run(path: str | None, after_stop: bool) -> int:
 
 
 def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
-    """Whether no process will take over what is held, judged by systemd's reports (systemd.exec(5), "SERVICE_RESULT").
+    """Whether no process will take over the duties, judged by systemd's reports (systemd.exec(5), "SERVICE_RESULT").
 
-    `waiting`: systemd's jobs by unit. `took_over`: the run that recorded what is held. If a later run fails before it records
-    this itself, it is the second failure in a row, and the next run would fail for the same reason. A run that is stopped
-    before it records this has not failed, but no process follows a stop.
+    `waiting`: systemd's jobs by unit. `took_over`: the id of the daemon run that recorded the duties. If a later run fails
+    before it records them, that is the second failure in a row, and the next run would fail for the same reason. A run that is
+    stopped before it records them has not failed, but no process follows a stop.
     """
     job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"

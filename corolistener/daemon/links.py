@@ -80,9 +80,9 @@ class Links:
 
 
 class Survey:
-    """Asks every LOOK_S which nodes hear each other, while the core wants to know it, and reports changes.
+    """Checks every LOOK_S which nodes have links to each other, while the core needs this data, and reports changes.
 
-    `wanted` is the core's question, `answers` asks the other nodes and blocks, `observe` takes the report.
+    `wanted` returns whether the core needs the data. `answers` asks the other nodes and blocks. `observe` takes the report.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Survey:
         self._told: LinksSurveyed | None = None
 
     async def watch(self) -> None:
-        """Ask until cancelled."""
+        """Check the links periodically until cancelled."""
         while True:
             await asyncio.sleep(LOOK_S)
             if self._wanted():
@@ -105,7 +105,7 @@ class Survey:
                 self._told = None
 
     async def look(self) -> None:
-        """Ask once. If corosync does not run here, this node hears the nodes that answer."""
+        """Check the links once. If corosync does not run here, all nodes that answer count as linked to this node."""
         links = {each.node: each.hears for each in await detached(self._answers)}
         try:
             links[self._me] = await detached(linked_nodes)

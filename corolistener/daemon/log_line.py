@@ -1,10 +1,10 @@
-"""The form of a log line, for the log itself and for those who read it. Imports nothing large: commands use this module."""
+"""The format of a log line, for writers and readers of the log. Commands use this module, so it imports nothing large."""
 
 import json
 import re
 
 NODES = frozenset(("node", "nodes", "members", "former", "belongs", "was", "by", "lost"))
-"""The fields of all codes that contain ids of nodes. In the codes of VMs, `to` is one too."""
+"""The log fields that contain node ids. In entries about VMs, the field `to` also contains a node id."""
 
 _PLAIN = re.compile(r"[!#-<>-\[\]-~]+")
 

@@ -62,7 +62,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     with contextlib.suppress(ValueError):  # only the main thread can set signal handlers
         for number in (signal.SIGHUP, signal.SIGUSR1):
             signal.signal(number, lambda *_: None)  # until the loop handles them: logrotate must not end a starting daemon
-        signal.signal(signal.SIGTERM, lambda *_: early.append(True))  # it may hold something already, and must release it
+        signal.signal(signal.SIGTERM, lambda *_: early.append(True))  # the node may hold duties, which must be released
     kept = take_kept((WATCHDOG,))
     try:
         settings, wrong = last_good.load(path)
@@ -160,7 +160,7 @@ async def _live(
 
 
 def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:
-    """Return the work that runs as long as the daemon, by name."""
+    """Return the coroutines that run as long as the daemon, by name."""
     return {
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
@@ -196,7 +196,7 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 
 
 async def _survey(node: Node) -> None:
-    """Report which nodes hear each other, while the core wants to know it."""
+    """Report which nodes have links to each other, while the core needs this data."""
     await Survey(node.config.me, lambda: node.pump.core.surveys_links, lambda: behind.answers(node), node.observe).watch()
 
 
@@ -265,7 +265,7 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
 
 
 async def _listen(server: PullServer, settings: Settings, node: Node) -> None:
-    """Listen on this node's ring addresses. Retry until it works: a name server may be away, and the daemon does not wait."""
+    """Listen on this node's ring addresses, with retries: a name server may be down, and the daemon does not wait for it."""
     told = ""
     while True:
         try:
@@ -301,7 +301,7 @@ class _Shell:
             self.terminate()
 
     def terminate(self) -> None:
-        """SIGTERM or SIGINT."""
+        """Handle SIGTERM or SIGINT."""
         asyncio.get_running_loop().create_task(self._end())
 
     async def _end(self) -> None:
@@ -338,7 +338,8 @@ class _Shell:
             self._reloading = None
 
     async def _read_again(self) -> None:
-        """Reload the settings, or keep the old ones if the file is invalid. This resolves no names, and a disk may hang."""
+        """Reload the settings, or keep the old ones if the file is invalid. This resolves no host names. It reads in a thread,
+        because a disk may hang."""
         node, log = self._node, self._node.log
         try:
             fresh = await detached(lambda: settings_module.load_to_run(self._path))

@@ -77,7 +77,7 @@ class _Sender(threading.Thread):
         try:
             while (data := self._unsent.get()) is not None and self._sent(data):
                 pass
-        except Exception as error:  # noqa: BLE001 - a sender that is gone must be noticed, whatever ended it
+        except Exception as error:  # noqa: BLE001 - every error that ends the sender must be reported
             self._failed(error)
 
     def _sent(self, data: bytes) -> bool:
@@ -113,7 +113,7 @@ class _Handles:
             for key in (*TIMERS, self._running):
                 self.map.track_add(key)
             self.found, self.runs = self.timers(), self.running()
-            """Read before this node joins the group, because its first messages depend on these values."""
+            """corosync's timers and configuration. They are read before the join, because the first messages need them."""
             self.votes.trackstart(current=False)
             self.quorum.trackstart()
             self.group.join(GROUP)
@@ -146,7 +146,7 @@ class _Handles:
             return Timers(token, consensus, 30_000)  # votequorum's default
 
     def running(self) -> events.Running:
-        """Return what corosync on this node runs with."""
+        """Return the config version, cluster name, node id and addresses that corosync uses on this node."""
         me = self._me
         try:
             cluster = str(self.map.get("totem.cluster_name"))
@@ -215,7 +215,7 @@ class Membership:
                 pause = min(2 * pause, BACKOFF_MOST_S)
                 continue
             pause, told = BACKOFF_FIRST_S, ""
-            if self._retired:  # while it connected
+            if self._retired:  # retire() was called during the connect
                 await asyncio.to_thread(handles.close)
                 break
             await self._live(handles)
@@ -271,7 +271,7 @@ class Membership:
             try:
                 if values := handle.dispatch():  # type: ignore[attr-defined]
                     take(values)
-            except Exception as error:  # noqa: BLE001 - what cannot be read is lost: a new connection begins anew
+            except Exception as error:  # noqa: BLE001 - unreadable data is lost, so a new connection is needed
                 self._lost(error)
 
         descriptor = handle.fileno()
@@ -373,8 +373,8 @@ class Membership:
             self._post([counted])
 
     def retire(self) -> None:
-        """Leave the group for good, because this node has stopped deciding and the other nodes must know. From then on the core
-        only gets the members of the group, which show whether the other nodes continue."""
+        """Leave the group permanently, because this node has stopped deciding and the other nodes must know. From then on the
+        core only gets the members of the group, which show whether the other nodes continue."""
         self._retired = True
         if not self._gone.is_set():
             self._unwatch()
@@ -388,7 +388,7 @@ class Membership:
         await asyncio.to_thread(_reload, version, names)
 
     async def renumber(self, old: int, new: int) -> None:
-        """If corosync here runs version `old`, tell it that this is now version `new`. Raises CsError."""
+        """Change corosync's running config version on this node to `new`, if it is `old`. Raises CsError."""
         if (handles := self._handles) is not None:
             await asyncio.to_thread(_renumber, old, new)
             self._tell_running(await asyncio.to_thread(handles.running))  # before the core learns of the new file

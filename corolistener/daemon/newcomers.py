@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 NODES_MOST = 16
 """Maximum number of nodes that one token adds."""
 CLOCK_S = 10.0
-"""With a larger difference, logs cannot be compared, and certificates may be refused."""
+"""Maximum clock difference in seconds. With a larger difference, logs cannot be compared, and certificates may be refused."""
 COMING_S = 60.0
-"""How long the next newcomer waits until the one before it is a member: a node that does not run yet costs a vote."""
+"""Maximum seconds that a join waits until the previous new node is a member: an added node has a vote before it can cast it."""
 LEFT_S = 10.0
-"""How long a node that says that it has left may still be in the ring here."""
+"""Maximum seconds to wait until a node that has reported its leave is no longer in this node's ring."""
 LOOK_S = 0.1
 
 
@@ -45,7 +45,7 @@ class Newcomers:
         self._added = set[NodeId]()
         """The nodes that this process has added. If their `join` fails, it may remove them again."""
         self._coming: tuple[NodeId, float] | None = None
-        """The last node that was added, and until when the next one waits for it."""
+        """The last node that was added, and the time until which the next join waits for this node."""
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
         """Check the machine. Add it to the nodelist if `adds` and it is not there. Raises RequestRefused."""
@@ -86,7 +86,7 @@ class Newcomers:
                 self._coming = None
 
     async def _place(self, newcomer: Newcomer) -> NodeId | None:
-        """The newcomer's id in the nodelist, None if it is not there. Raises RequestRefused if it cannot have this place."""
+        """Return the new machine's id in the nodelist, or None. Raises RequestRefused if it conflicts with the nodelist."""
         facts = await detached(self._facts)
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
@@ -104,7 +104,7 @@ class Newcomers:
             raise RequestRefused("no-file", str(error)) from None
 
     async def _arrived(self) -> None:
-        """Wait until the node that was added last is a member, or until it had enough time."""
+        """Wait until the node that was added last is a member, or until COMING_S has passed."""
         while self._coming is not None and time.monotonic() < self._coming[1]:
             if any(each.id == self._coming[0] and each.member for each in self._node.status().nodes):
                 break
@@ -113,7 +113,7 @@ class Newcomers:
 
 
 def clocks_differ(newcomer: Newcomer, now: float) -> str:
-    """Return what to do about the newcomer's clock; "" if it is right. `now`: wall clock in seconds."""
+    """Return an error text if the new machine's clock differs too much, else "". `now`: wall clock in seconds."""
     ahead = newcomer.clock_ms / 1000 - now
     if abs(ahead) <= CLOCK_S:
         return ""
@@ -121,7 +121,7 @@ def clocks_differ(newcomer: Newcomer, now: float) -> str:
 
 
 def versions_differ(newcomer: Newcomer) -> str:
-    """Return what to do about the newcomer's corosync; "" if it fits to ours. Only the last number may differ."""
+    """Return an error text if the new machine has another corosync version, else "". Only the last number may differ."""
     try:
         ours = corosync_check.version()
     except (OSError, subprocess.TimeoutExpired):
@@ -133,7 +133,7 @@ def versions_differ(newcomer: Newcomer) -> str:
 
 
 def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
-    """Return why corosync there would take itself for another node, or lacks a link; "" if it is right.
+    """Return an error text if the new machine has the name of another node or the wrong number of links, else "".
 
     corosync looks for its own host name in the nodelist first, and for its addresses only after that.
     """

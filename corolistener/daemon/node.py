@@ -107,7 +107,7 @@ class Node:
         log.nodes = lambda: self.pump.core.state.local_file.cluster.nodes
 
     async def open(self) -> None:
-        """Open the effects, and pass to the core the stored ledger and what a former process of this boot still holds.
+        """Open the effects, and pass to the core the stored ledger and the duties left by a former process of this boot.
 
         Raises EffectError. Raises ConfigError if a newer version wrote the ledger: a node must not ignore its ledger.
         """
@@ -129,7 +129,7 @@ class Node:
         self._links = asyncio.create_task(Links(lambda: tuple(self.pump.core.state.fencing.awaited), self.observe).watch())
 
     def _needs(self) -> Needs:
-        """Return what this node needs to be master."""
+        """Return the directories, device, hooks and unit that this node needs to be master."""
         settings = self.settings
         return Needs(
             directories(settings.locks.directory, settings.paths.state),
@@ -139,7 +139,7 @@ class Node:
         )
 
     def _claim(self) -> None:
-        """Record what this process holds, also from a former process, so that `corolistener let-go` can release it."""
+        """Record the duties of this process, including inherited duties, so that `corolistener let-go` can release them."""
         cloud, settings = self.settings.address, self.settings
         held = Held(
             boot=self.boot,
@@ -190,7 +190,7 @@ class Node:
     def _moment(self) -> Moment:
         return Moment(time.time(), now(), self.pump.core.state.group.ring)
 
-    # What drives the pump
+    # Events and timers that run the pump
 
     def take(self, happened: Sequence[Heard]) -> None:
         """Handle events that have just happened, in this order."""
@@ -208,8 +208,8 @@ class Node:
     def _kick(self) -> None:
         """Run the pump, and set the timer for its next deadline. A nested call does nothing.
 
-        After an error around the pump, as after an error in it, this node stops deciding and releases what it holds.
-        Otherwise a missing timer would let the node hold everything for ever, without a report.
+        After an error in this method or in the pump, this node stops deciding and releases its duties. Otherwise a missing
+        timer would let the node hold everything for ever, without a report.
         """
         if self._running:
             return
@@ -221,7 +221,7 @@ class Node:
             self._arm()
             replica = self.pump.core.state.replica
             self.estate.tell_managed(replica.version, replica.ledger.placements)
-        except Exception as error:  # noqa: BLE001 - whatever it is: nothing of it may leave the loop dead and silent
+        except Exception as error:  # noqa: BLE001 - no error may stop the pump without a report
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
             self.pump.run(now())
@@ -234,7 +234,7 @@ class Node:
         self.stepped()
 
     def step(self) -> bool:
-        """Let the core take a step; False if it did not. True for a broken core: it takes no steps, and that is no fault."""
+        """Run a step of the core, and return whether it ran. Also True for a broken core, which is not expected to run."""
         before = self.pump.steps
         self.take([events.TimePassed()])
         return self.pump.steps > before or self.pump.broken is not None
@@ -268,7 +268,7 @@ class Node:
         self.notifier.status(f"broken: {violation}; VMs are kept suspended, nothing else is decided")
         self.membership.retire()
 
-    # What the pump needs (port `Teller`)
+    # Callbacks of the pump (port `Teller`)
 
     def note(self, note: Note) -> None:
         """Write the note NOTES_S later, because the log's thread must not take the interpreter during a takeover."""
@@ -361,7 +361,7 @@ class Node:
         fence_ms = max(self.estate.agents.longest_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
 
-    # What operators see
+    # Information for operators
 
     def status(self) -> Status:
         """Return the core's status, with a recent rollback that an earlier process has recorded."""

@@ -49,7 +49,7 @@ class _Format(logging.Formatter):
 
 
 class _ForJournal(logging.Formatter):
-    """`nodes` returns the nodes whose names are known."""
+    """Formats log lines for systemd's journal. `nodes` returns the nodes whose names are known."""
 
     def __init__(self, nodes: Callable[[], Iterable[NodeEntry]]) -> None:
         super().__init__()
@@ -100,7 +100,7 @@ class Log:
         form = _Format("%(asctime)s %(levelname)s %(message)s")
         for_people = journal_reads(STDERR)
         if for_people and isinstance(sys.stderr, TextIOWrapper):
-            # The journal takes a line in another encoding for binary data, and does not show it.
+            # The journal treats a line that is not UTF-8 as binary data, and does not show it.
             sys.stderr.reconfigure(encoding="utf-8", errors="backslashreplace")
         console = logging.StreamHandler(sys.stderr)
         console.setFormatter(_ForJournal(lambda: self.nodes()) if for_people else form)

@@ -14,7 +14,7 @@ DEADLINE_S = 30.0
 REST_S = 0.02
 """Pause before each event and program. Starting a program takes time of the loop, and any client can cause events."""
 QUEUED = 1024
-"""Events that wait for the programs. Events about ports may use only half of the places."""
+"""Maximum number of queued events. Events about ports may fill only half of the queue."""
 CMAN = ("STATECHANGE", "CONFIG_UPDATE", "TRY_SHUTDOWN")
 """The events that cmannotifyd had."""
 IGNORED = (".*", "*~", "*,", "*.dpkg-*", "*.ucf-*", "*.rpmnew", "*.rpmorig", "*.rpmsave", "*.swp", "*.bak")
@@ -22,7 +22,7 @@ IGNORED = (".*", "*~", "*,", "*.dpkg-*", "*.ucf-*", "*.rpmnew", "*.rpmorig", "*.
 
 
 class Notify:
-    """The programs in `directory`, which need not exist. `say` writes to the log."""
+    """Runs the programs in `directory`, which need not exist. `say` writes to the log."""
 
     def __init__(self, directory: Path, say: Callable[..., None], deadline_s: float = DEADLINE_S) -> None:
         self._directory, self._say, self._deadline_s = directory, say, deadline_s

@@ -229,7 +229,8 @@ def change_of(verb: str, args: Frame) -> Change:
 
 
 def _added(args: Frame) -> AddNode | AddNodes:
-    """Return the node at `address`, or those at `addresses`. There are as many join tokens at a time."""
+    """Return the change that adds the node at `address`, or the nodes at `addresses`. The number of nodes is limited to the
+    number of join tokens that can exist at a time."""
     priority, replication = _whole(args, "priority", PRIO_MAX, 0), _switch(args)
     addresses = args.get("addresses")
     if addresses is None:

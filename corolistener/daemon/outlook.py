@@ -17,7 +17,7 @@ class Outlook(NamedTuple):
     ring: int = 0
     quorate: bool = False
     members: tuple[int, ...] = ()
-    """Without disallowed nodes. A node stays a member while its daemon restarts."""
+    """The members, except disallowed nodes. A node stays a member while its daemon restarts."""
     disallowed: tuple[int, ...] = ()
     master: int | None = None
     version: int = 0
@@ -26,7 +26,8 @@ class Outlook(NamedTuple):
 
 
 def outlook_of(s: State, now: Instant, before: Outlook) -> Outlook:
-    """Return the outlook. While a view is being formed, it is the former outlook, but a loss of quorum shows at once."""
+    """Return the state that programs see. During view formation the former state is kept, but a loss of quorum shows at
+    once."""
     group, quorate = s.group, s.quorum.quorate
     if not group.joined:
         return Outlook(version=before.version)
@@ -35,7 +36,7 @@ def outlook_of(s: State, now: Instant, before: Outlook) -> Outlook:
         return before._replace(connected=True, settled=False, quorate=before.quorate and quorate, master=master)
     disallowed = tuple(sorted(node for node, peer in group.peers.items() if peer.disallowed))
     members = tuple(sorted({*group.peers, *group.pending}.difference(disallowed)))
-    # A daemon that stood still for longer than its lease may be disallowed in the same ring. Its next Hello will show it.
+    # A daemon that was stalled for longer than its lease may be disallowed in the same ring. Its next Hello will show it.
     stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.valid(now)))
     master = s.elected.master if quorate else None
     return Outlook(

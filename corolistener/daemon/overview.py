@@ -1,4 +1,5 @@
-"""What `why` needs of the daemon's answers. The store keeps the same, so `why` explains the past like the present."""
+"""Selects the facts that `why` needs from the daemon's answers. The store keeps the same facts, so `why` can explain the
+past."""
 
 from typing import Any
 

@@ -23,15 +23,15 @@ from corolistener.wire import ports
 from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
 
 SHARE = 0.2
-"""Part of the loop's time for packets and events."""
+"""Maximum fraction of the event loop's time for packets and events."""
 WINDOW = 384 * 1024
-"""Bytes of all members together that may be in the ring before a heartbeat. One message of each member is always allowed."""
+"""Maximum bytes of all members that may be in flight ahead of a heartbeat. One message of each member is always allowed."""
 PACKET = 64 * 1024
 ENTRY_COST = 256
-"""Bytes that an entry counts besides its data, so that empty messages are limited too."""
+"""Bytes that are added to the size of each entry, so that empty messages are limited too."""
 AGAIN_S, KNOWN_S, LOOK_S = 0.2, 3.0, 0.05
 TAKEOVER_S = 0.01
-"""Pause after a change of the membership: a takeover goes first."""
+"""Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
 
 
 def no_corosync() -> RequestRefused:
@@ -53,7 +53,8 @@ class Entry(NamedTuple):
 
 
 class PortRing:
-    """`outlook` returns the present outlook. `say` writes to the log. Callbacks in `on_outcome` get each outcome."""
+    """Sends and receives the packets of ports and barriers. `outlook` returns the current `Outlook`. `say` writes to the log.
+    Callbacks in `on_outcome` get each outcome."""
 
     def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
         self.me, self.outlook, self._say = me, outlook, say
@@ -78,12 +79,12 @@ class PortRing:
         self.turns.add(self._send)
 
     def later(self, work: Callable[[], None]) -> None:
-        """Run `work` in a turn of its own, after the outcomes so far. An event for a thousand subscribers fills a turn."""
+        """Run `work` after all earlier outcomes, in its own time slice: an event for a thousand subscribers fills a slice."""
         self._due.append(work)
         self.turns.add(self._receive)
 
     def changed(self, outlook: Outlook) -> None:
-        """React to a new outlook."""
+        """Handle a change of the cluster state: connect or disconnect, and pause for TAKEOVER_S."""
         if outlook.connected:
             self._wanted.set()
         else:
@@ -104,7 +105,7 @@ class PortRing:
         return outlook
 
     async def keep_connected(self) -> None:
-        """Be in the group whenever the core is in its own group. Runs until cancelled."""
+        """Stay in the CPG group of the ports while the core is in the daemons' group. Runs until cancelled."""
         while True:
             await self._wanted.wait()
             self._lost = asyncio.Event()
@@ -121,7 +122,7 @@ class PortRing:
 
         sender = _Sender(handle.mcast, failed)
         sender.start()
-        with contextlib.suppress(OSError):  # at a lower priority it could be preempted while the loop needs its interpreter
+        with contextlib.suppress(OSError):  # at a lower priority, the sender could be preempted while it holds the GIL
             os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
         self._handle, self._sender = handle, sender
         self.turns.add(self._receive)
@@ -138,7 +139,7 @@ class PortRing:
         await detached(sender.stop)
         await detached(handle.close)
 
-    # To the ring
+    # Sending to the ring
 
     def _send(self) -> None:
         """Send one packet, if this node knows that it is allowed or disallowed, and the window has room."""
@@ -194,7 +195,7 @@ class PortRing:
             self._lost.set()
 
     def _landed(self, refusal: RequestRefused | None) -> None:
-        """End the oldest packet in flight. Its senders learn this after the local listeners have got its messages."""
+        """Complete the oldest packet in flight. Its senders are notified after the local listeners have got its messages."""
         entries = self._in_flight.popleft()
         self._in_flight_bytes -= sum(entry.size for entry in entries)
 
@@ -205,14 +206,14 @@ class PortRing:
         self.later(report)
         self.turns.add(self._send)
 
-    # From the ring
+    # Receiving from the ring
 
     def _readable(self, descriptor: int) -> None:
         asyncio.get_running_loop().remove_reader(descriptor)
         self.turns.add(self._receive)
 
     def _receive(self) -> None:
-        """Do one step. Nothing more is read from corosync until the clients have what was read before."""
+        """Handle one received value or callback. New data is read from corosync only after the clients got all earlier data."""
         if not self._due and not self._received and not self._dispatch():
             return
         self.turns.add(self._receive)

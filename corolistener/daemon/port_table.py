@@ -1,4 +1,4 @@
-"""Which nodes listen on which ports, and which wait at which barriers. No I/O and no clock.
+"""Tracks the open ports and the barriers of all nodes. It uses no I/O and no clock.
 
 Every daemon applies the same packets and changes of the CPG group in the same order, and so has the same table.
 """
@@ -33,7 +33,7 @@ class BarrierEnded(NamedTuple):
 
 
 Outcome = PortChanged | Arrived | BarrierEnded | Reached
-"""`Reached`: this node must send that item again."""
+"""The result of a packet or of a group change. `Reached` means that this node must send that item again."""
 
 
 class PortTable:

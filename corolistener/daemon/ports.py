@@ -17,9 +17,10 @@ from corolistener.wire.control import CLIENT, MESSAGE_MOST, PORT_MOST, RING_S
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024
-"""Bytes of undelivered messages at which sessions must wait. Root's sessions and all others are counted separately."""
+"""Limit for undelivered messages in bytes; above it, sending sessions are paused. Root's sessions are counted separately."""
 AHEAD_MOST = 16 << 20
-"""Bytes at which messages are refused. Each session may add one message beyond AHEAD, so only hundreds of senders reach it."""
+"""Hard limit for undelivered messages in bytes; above it, messages are refused. Each session may add one message beyond AHEAD,
+so only hundreds of senders can reach this limit."""
 
 
 class _Message(msgspec.Struct):
@@ -32,7 +33,8 @@ class _Message(msgspec.Struct):
 
 @dataclass(slots=True)
 class _Stream:
-    """The messages of one session. After a `refusal`, new ones are dropped until the program has seen it."""
+    """Counts the messages of one session. After a `refusal`, new messages are dropped until the program has seen the
+    refusal."""
 
     taken: int = 0
     ended: int = 0
@@ -41,7 +43,7 @@ class _Stream:
 
 
 class Ports:
-    """Registers its requests in `sessions`."""
+    """Handles the requests and messages for ports. The constructor registers the requests in `sessions`."""
 
     def __init__(self, sessions: Sessions, ring: PortRing) -> None:
         self._sessions, self._ring = sessions, ring

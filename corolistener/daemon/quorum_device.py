@@ -20,12 +20,13 @@ Call = Callable[[VoteQuorum], Frame]
 
 
 class QuorumDevice:
-    """Registers its requests in `sessions`. corosync keeps the device, so it outlives the session and the daemon."""
+    """Answers the quorum device requests of `sessions`. corosync keeps the device, so it outlives the session and the
+    daemon."""
 
     def __init__(self, sessions: Sessions) -> None:
         self._free = asyncio.Lock()
         self._ring: RingId | None = None
-        """The ring at the last poll or registration. The program has made its next decision in this ring or later."""
+        """The ring at the last poll or registration. The program decides its next vote in this ring or in a later ring."""
         sessions.register("quorum-device", lambda request: self._call(_described))
         sessions.register("quorum-device-register", self._register)
         sessions.register("quorum-device-poll", self._poll)
@@ -75,7 +76,7 @@ class QuorumDevice:
         def poll(handle: VoteQuorum) -> Frame:
             name = _name(handle)
             before, self._ring = self._ring, _nodelist(handle).ring
-            if alive and before != self._ring:  # a yes from before a split would make both sides quorate
+            if alive and before != self._ring:  # a vote from before a partition would make both sides quorate
                 return {"counted": False}
             try:
                 handle.qdevice_poll(name, alive, self._ring)
@@ -87,7 +88,8 @@ class QuorumDevice:
 
 
 def _connected(call: Call) -> Frame | RequestRefused:
-    """Make the call on a new connection, again while corosync is busy. A refusal is returned: its client may have gone."""
+    """Make the call on a new connection, and retry while corosync is busy. A refusal is returned, not raised, because the
+    client may have disconnected."""
     end = time.monotonic() + CALL_S
     while True:
         try:

@@ -33,8 +33,8 @@ class Remark(NamedTuple):
 
 
 class Known(NamedTuple):
-    """What the file may contain: `tables`, and arrays of tables (`elements`) inside them. Each is a dataclass whose fields are
-    the keys with their kinds. `later`: keys of later versions."""
+    """The schema of the file: `tables`, and arrays of tables (`elements`) inside them. Each is a dataclass whose fields are the
+    keys with their kinds. `later`: keys of later versions."""
 
     tables: Mapping[str, type[Any]]
     elements: Mapping[str, type[Any]]

@@ -1,6 +1,6 @@
 """The settings that must be equal on all nodes. A node sends them in its Hello (core/mastership/differences).
 
-Devices, paths and how much of a node VMs may use are the node's own affair, and may differ.
+Devices, paths and the resource limits for VMs are local settings, and may differ.
 """
 
 from dataclasses import fields

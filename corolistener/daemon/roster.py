@@ -17,7 +17,7 @@ from corolistener.ids import NodeId
 
 
 class RosterRequests:
-    """`read` returns corosync.conf and may block. `voting` returns whether a shutdown has begun."""
+    """Answers `info` and `nodes`. `read` returns corosync.conf and may block. `voting` returns whether a shutdown has begun."""
 
     def __init__(self, node: Node, sessions: Sessions, read: Callable[[], bytes], voting: Callable[[], bool]) -> None:
         self._node, self._sessions, self._read, self._voting = node, sessions, read, voting

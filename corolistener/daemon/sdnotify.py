@@ -44,7 +44,7 @@ class Notifier:
         self._say(f"READY=1\nMAINPID={os.getpid()}")
 
     def status(self, text: str) -> None:
-        """One line for `systemctl status`, sent when it changes."""
+        """Send the line for `systemctl status` if it has changed."""
         if text != self._status:
             self._status = text
             self._say(f"STATUS={text}")

@@ -18,7 +18,7 @@ from corolistener.daemon.settings import PATH
 
 
 class Services:
-    """They only read the core, and the core does not know them."""
+    """The services for local programs. They only read the core's state, and the core does not depend on them."""
 
     def __init__(self, node: Node, sessions: Sessions) -> None:
         self._node, self._sessions = node, sessions
@@ -32,11 +32,11 @@ class Services:
         node.stepped = self._look
 
     def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
-        """Return the work that runs as long as the daemon, by name."""
+        """Return the coroutines that run as long as the daemon, by name."""
         return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
 
     def _look(self) -> Outlook:
-        """Return the present outlook. If it has changed, queue the events: a takeover does not wait for subscribers."""
+        """Return the state that programs see. Events about a change are queued, so a takeover does not wait for subscribers."""
         old, pump = self._outlook, self._node.pump
         new = outlook_of(pump.core.state, now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:

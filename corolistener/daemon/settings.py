@@ -108,7 +108,7 @@ class Database:
 
 @dataclass(frozen=True, slots=True)
 class Locks:
-    """[locks]"""
+    """[locks]: the directory of the lock files."""
 
     directory: Annotated[str, kinds.PATH] = "/tmp"
 
@@ -124,7 +124,7 @@ class Paths:
 
 @dataclass(frozen=True, slots=True)
 class Vmmgr:
-    """[vmmgr]"""
+    """[vmmgr]: the paths of VMmanager's settings files and of its program mgrctl."""
 
     conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/vmmgr.conf"
     mgrctl: Annotated[str, kinds.PATH] = "/usr/local/mgr5/sbin/mgrctl"
@@ -188,7 +188,7 @@ class Vms:
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """[control]: the group that may use the client socket; None: only root. How long programs may vote on a shutdown."""
+    """[control]: the group that may use the client socket (None: only root), and the timeout of the vote on a shutdown."""
 
     group: Annotated[str | None, kinds.GROUP] = None
     shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000)] = 5000
@@ -196,8 +196,8 @@ class Control:
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """[store]: where the history of events is kept, and how much of it. `url` None: store.db in the state directory; OFF: not
-    at all."""
+    """[store]: the location and the retention of the event history. If `url` is None, the history is in store.db in the state
+    directory. If `url` is OFF, no history is kept."""
 
     url: Annotated[str | None, kinds.STORE] = None
     retention_days: Annotated[int, kinds.whole(1, 36_500, "days")] = 90
@@ -266,7 +266,7 @@ class Settings:
         return tuple(hook for hook in hooks if hook is not None)
 
     def facts(self) -> dict[str, str]:
-        """Return what every hook gets from the settings. With `program` and `settings`, a hook can call corolistener."""
+        """Return the values that every hook gets. With `program` and `settings`, a hook can call corolistener."""
         program = Path(sys.executable).with_name("corolistener")
         return {
             "program": str(program) if program.exists() else program.name,
@@ -277,7 +277,7 @@ class Settings:
         }
 
     def events(self) -> Place | None:
-        """Return where the history of events is; None if there is none."""
+        """Return the location of the event history; None if the store is switched off."""
         local = f"{self.paths.state}/store.db"
         url = self.store.url or f"{kinds.SQLITE}{local}"
         if url == kinds.OFF:
@@ -421,7 +421,7 @@ class _Reading(Reading):
         self.check_vms()
 
     def check_agents(self) -> None:
-        """Refuse an agent for several nodes if no option names the node: it could switch off one and prove another off."""
+        """Refuse an agent for several nodes if no option names the node: it could switch off the wrong node, a false proof."""
         for position, agent in enumerate(self.elements["fencing.agent"]):
             nodes, options = (agent[key].value if key in agent else () for key in ("nodes", "options"))
             if isinstance(nodes, tuple) and len(nodes) > 1 and not names_a_node(options):

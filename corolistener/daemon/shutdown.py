@@ -1,4 +1,4 @@
-"""The staged shutdown of this node: the vote of local programs, the farewell in the ring, the end of corosync.
+"""The staged shutdown of this node: the vote of local programs, the graceful leave, the end of corosync.
 
 The request `leave` starts it, and so does `corosync-cfgtool -H`. Rules: docs/cman.md and decisions/0041.
 """
@@ -24,9 +24,9 @@ from corolistener.effects.detached import detached
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 
 VOTE_SHARE = 0.6
-"""The part of corosync's timeout that voters get at most if corosync asks. The rest is for the farewell."""
+"""The fraction of corosync's timeout that voters get at most if corosync asks. The remainder is for the graceful leave."""
 END_S, FLUSH_S = 30.0, 0.1
-"""Seconds that the process waits for corosync after the farewell, and for its last answers to be written."""
+"""Seconds that the process waits for corosync after the graceful leave, and for its last answers to be written."""
 NAMES_MOST = 5
 STAYS = "corosync continues, and this node is a member again when corolistener has restarted"
 
@@ -88,7 +88,7 @@ class Shutdown:
         return {"overruled": [veto._asdict() for veto in overruled]}
 
     async def _end_corosync(self, forced: bool) -> str:
-        """End corosync after the farewell. Returns why it continues, or ''."""
+        """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
         if not await self._left():
             return self._cancel(f"the daemon was restarted: {STAYS}")
         try:
@@ -127,12 +127,12 @@ class Shutdown:
         await self.tracker.reply(False)
 
     async def _agree(self, limit_ms: int) -> None:
-        """Say farewell, then vote yes."""
+        """Leave the cluster gracefully, then agree to corosync's shutdown."""
         if not await detached(tracker.vote_is_open):
             self._cancel("corosync has cancelled the shutdown")
             return
         if self._own_veto(drain=False) or self._node.pump.broken is not None:
-            # A farewell is not possible in time. The daemon stays, and suspends its VMs as after a crash of corosync.
+            # There is no time for a graceful leave. The daemon stays, and suspends its VMs as after a crash of corosync.
             await self.tracker.reply(True)
             return
         self._depart()
@@ -144,10 +144,10 @@ class Shutdown:
         else:
             self._cancel(f"another program that uses corosync does not agree, or the farewell took too long: {STAYS}")
 
-    # The stages of both
+    # The stages that both requests share
 
     async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
-        """Return the vetoes that were overruled. Raises RequestRefused `vetoed`."""
+        """Hold the vote, and return the vetoes that were overruled. Raises RequestRefused `vetoed`."""
         self._node.log.say("shutdown-asked", forced=forced, removed=removed)
         vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
         vetoes += self._own_veto(drain)  # a VM may have arrived during the vote
@@ -174,12 +174,12 @@ class Shutdown:
             self._node.take([LeaveAsked()])
 
     async def _left(self) -> bool:
-        """Wait for the end of this node. False if only the process ends, and the next one takes over."""
+        """Wait until this node has left. Return False if only the process ends, and the next process takes over."""
         await self._node.left.wait()
         return self._node.status().mode == Mode.LEFT.value
 
     async def _stop_units(self) -> None:
-        """Keep systemd from starting both programs again, as it does after any other end."""
+        """Stop the units of corosync and the daemon. Otherwise systemd would restart both programs, as after any other exit."""
         try:
             if "INVOCATION_ID" in os.environ and await detached(units.systemd):
                 await detached(units.stop_soon)

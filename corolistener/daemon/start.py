@@ -1,4 +1,4 @@
-"""Waits for what the daemon needs before it can work: this node's address, corosync.conf and the directories.
+"""Waits for the prerequisites of the daemon: this node's address, corosync.conf and the directories.
 
 At boot they may come later than the daemon: an address by DHCP, a directory on another disk. systemd does not start the daemon
 again after a mistake in a file, so only such a mistake ends it.
@@ -29,7 +29,7 @@ ANSWER_S = 1.0
 
 
 class Here(NamedTuple):
-    """What the daemon knows when it starts. `corrected`: what was wrong with the mode of the state directory."""
+    """The facts that the daemon needs to start. `corrected`: the problem with the state directory's mode that was corrected."""
 
     node: NodeId
     cluster: Cluster
@@ -37,9 +37,9 @@ class Here(NamedTuple):
 
 
 def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
-    """Wait until everything is there. Return None if `ended` returns true before that. Blocks. Raises ConfigError.
+    """Wait until all prerequisites exist. Return None if `ended` returns true before that. Blocks. Raises ConfigError.
 
-    Before a long wait, it releases what a former process held: the other nodes take over after a few seconds.
+    Before a long wait, it releases the duties of a former process: the other nodes take over after a few seconds.
     """
     try:
         return _here(settings)
@@ -72,9 +72,9 @@ def _here(settings: Settings) -> Here:
 
 
 def whoami(settings: Settings) -> tuple[NodeId, Cluster]:
-    """Return this node's id and the facts of corosync.conf. Raises ConfigError, MissingError if something may still come.
+    """Return this node's id and the facts of corosync.conf. Raises ConfigError, or MissingError if a retry may help.
 
-    A running corosync knows the id, even if the node has lost its address. Without corosync, the addresses tell it.
+    A running corosync knows the id, even if the node has lost its address. Without corosync, the id follows from the addresses.
     """
     path = settings.cluster.corosync_conf
     cluster, text = Versions(path).load()

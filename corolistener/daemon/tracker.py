@@ -15,7 +15,8 @@ TIMEOUT_MS = 5000
 
 
 class Tracker:
-    """`asked(forced)` is called when corosync has a request to shut down. `gone` is set while corosync is not reached."""
+    """Receives corosync's shutdown requests, and calls `asked(forced)` for each. `gone` is set while corosync is
+    unreachable."""
 
     def __init__(self, asked: Callable[[bool], None]) -> None:
         self._asked = asked
@@ -47,7 +48,7 @@ class Tracker:
             self.gone.set()
 
     async def reply(self, yes: bool) -> None:
-        """Vote. Does nothing if corosync has ended."""
+        """Send the daemon's vote on the shutdown. Does nothing if corosync has ended."""
         if (handle := self._handle) is not None:
             with contextlib.suppress(CsError):
                 await detached(lambda: handle.reply_to_shutdown(yes))

@@ -1,4 +1,5 @@
-"""Shares of the event loop's time. Work for clients waits in a queue, and heartbeats pass between any two turns."""
+"""Limits the event loop's time for clients. Their work runs in time slices ("turns"), and heartbeats can run between any
+two."""
 
 import asyncio
 import time
@@ -10,13 +11,13 @@ T = TypeVar("T")
 Work = Callable[[], None]
 
 SAVED_S = 0.004
-"""Seconds of idle time that count as rest for later turns, so that a single request does not wait."""
+"""Maximum seconds of idle time that are credited to later work, so that a single request is not delayed."""
 LOOP_S = 0.00003
-"""Processor seconds that the loop itself needs for a turn. The turn cannot measure them."""
+"""The event loop's overhead for one time slice, in processor seconds. It cannot be measured from inside the slice."""
 
 
 class Turns:
-    """A queue of work that uses at most `share` (0 to 1) of the loop's time. One turn runs in each iteration of the loop."""
+    """A queue of work that uses at most `share` (0 to 1) of the loop's time. One item runs in each iteration of the loop."""
 
     def __init__(self, share: float) -> None:
         self._share = share
@@ -30,12 +31,12 @@ class Turns:
         self._arm()
 
     def charge(self, took_s: float) -> None:
-        """Delay the next turn in proportion to processor time that was just used."""
+        """Delay the next work item in proportion to processor time that was just used."""
         began = asyncio.get_running_loop().time() - took_s
         self._rests_until = max(self._rests_until, began - SAVED_S) + (took_s + LOOP_S) / self._share
 
     def pause(self, seconds: float) -> None:
-        """Start no turn for this time."""
+        """Run no queued work for this many seconds."""
         self._rests_until = max(self._rests_until, asyncio.get_running_loop().time() + seconds)
 
     def charged(self, awaitable: Awaitable[T]) -> Awaitable[T]:
@@ -85,5 +86,5 @@ class _Charged(Awaitable[T]):
             try:
                 yield waits_for
                 step = partial(next, steps)
-            except BaseException as error:  # noqa: BLE001 - a cancellation is the inner one's to handle
+            except BaseException as error:  # noqa: BLE001 - the inner awaitable must handle a cancellation
                 step = partial(steps.throw, error)

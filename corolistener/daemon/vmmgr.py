@@ -1,6 +1,6 @@
 """Reads VMmanager's own settings file: lines `Name value`, `#` comments, and drop-in files in the directory FILE.d.
 
-The last line for a name counts. Drop-ins come after the file, sorted by name, without hidden files and editors' backup files.
+The last line for a name is used. Drop-ins come after the file, sorted by name, without hidden files and editors' backup files.
 If a user other than root can change a file or directory, it is refused (effects/trust): that user could choose the address.
 """
 

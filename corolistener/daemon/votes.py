@@ -27,7 +27,7 @@ Progress = Callable[[Frame], None]
 
 
 class VoteRequests:
-    """`change` changes corosync.conf on all nodes, and raises RequestRefused."""
+    """Answers the requests about votes. `change` changes corosync.conf on all nodes, and raises RequestRefused."""
 
     def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Frame]]) -> None:
         self._node, self._change = node, change
@@ -78,9 +78,9 @@ class VoteRequests:
         roster, text = await self._in_force()
         document = parse(text)
         entry = document.entry("quorum.expected_votes")
-        if entry is not None and entry.value not in ("0", str(votes)):  # it overrides the sum of the nodelist
+        if entry is not None and entry.value not in ("0", str(votes)):  # this key overrides the sum of the nodelist
             answer |= await self._change(PushText(replace_value(document, entry, str(votes)).to_bytes()), request.progress)
-        elif roster.expected != votes:  # `corosync-quorumtool -e` has raised it
+        elif roster.expected != votes:  # `corosync-quorumtool -e` has raised the expected votes
             await _corosync(partial(membership.set_expected, votes))
         return answer
 

@@ -16,19 +16,20 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from corolistener.effects.names import address_of
 
 BEGIN, END = datetime.datetime(1970, 1, 1, 0, 0, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
-"""No expiry (RFC 5280, 4.1.2.5). libvirtd does not start with a certificate that is not valid by the machine's clock."""
+"""The validity period of certificates: they never expire (RFC 5280, 4.1.2.5). libvirtd does not start with a certificate that
+is not valid by the machine's clock."""
 SCALAR_BYTES = 31
-"""Every number of this size is below the order of the curve P-256."""
+"""Size of a CA's private key. Every number of this size is below the order of the curve P-256."""
 PEM = serialization.Encoding.PEM
 
 
 class Authority:
-    """The CA of a shared key for one purpose. Certificates for one purpose are worthless for another."""
+    """The CA that is derived from a shared key for one purpose. Its certificates are not valid for other purposes."""
 
     def __init__(self, secret: bytes, purpose: str) -> None:
         seed = hmac.digest(secret, f"corolistener authority 1 {purpose}".encode(), "sha256")
         self._key = ec.derive_private_key(int.from_bytes(seed[:SCALAR_BYTES], "big") + 1, ec.SECP256R1())
-        # During a rotation two CAs are trusted, and TLS libraries find an issuer by its name.
+        # Each CA needs a unique name: two CAs are trusted during a rotation, and TLS libraries find an issuer by name.
         which = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()).digest.hex()[:16]
         self._name = _name(f"corolistener {purpose} CA {which}")
 

@@ -11,12 +11,13 @@ import time
 from collections.abc import Iterator
 
 MARK = "COROLISTENER_SERVICE_OF"
-"""The variable. Its value is the run directory of the daemon, because several daemons may share a machine."""
+"""The environment variable that marks a process. Its value is the daemon's run directory, because several
+daemons may share a machine."""
 AGAIN_S = 0.02
 
 
 def kill(mark: str, within_s: float) -> tuple[int, ...]:
-    """Kill all processes with this mark until none is left. Returns those that still exist after `within_s`."""
+    """Kill all processes with this mark, repeatedly. Returns the pids that still exist after `within_s`."""
     end = time.monotonic() + within_s
     while found := sorted(belonging(mark)):
         if time.monotonic() >= end:
@@ -28,7 +29,7 @@ def kill(mark: str, within_s: float) -> tuple[int, ...]:
 
 
 def belonging(mark: str) -> set[int]:
-    """The processes that carry this mark or descend from one that does, without this process and without ended processes."""
+    """Return the pids of all marked processes and their descendants, except this process and ended processes."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
     parents, found = dict[int, int](), set[int]()
     for pid in _pids():
@@ -80,6 +81,6 @@ def _kill(pid: int) -> None:
         if _parent(pid) is not None:
             signal.pidfd_send_signal(descriptor, signal.SIGKILL)
     except OSError:
-        pass  # it has just ended
+        pass  # the process has just ended
     finally:
         os.close(descriptor)

@@ -1,6 +1,7 @@
 """This node's TLS certificates for live migration, in the places where libvirt and QEMU look for them by default. Blocks.
 
-Each file begins with MARK. If a program has a file without it, an administrator manages its certificates, and none is touched.
+Each file begins with MARK. If any file of a program lacks MARK, an administrator manages that program's certificates, and we
+change none of its files.
 """
 
 import contextlib
@@ -19,7 +20,7 @@ from corolistener.errors import EffectError, RequestRefused
 
 PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"
-"""Readers of PEM skip it. debian/corolistener.postrm looks for it, too."""
+"""The first line of each file that we write. PEM parsers skip it. debian/corolistener.postrm also checks for it."""
 QEMU_GROUPS = ("libvirt-qemu", "qemu")
 """The group in which QEMU runs by default: on Debian, and elsewhere."""
 LISTENERS = ("virtproxyd", "libvirtd")
@@ -28,7 +29,7 @@ RELOAD_S = 30.0
 
 
 class Credentials(NamedTuple):
-    """The files of one program, below PKI. `certificates` and `keys`: as a server, and as a client."""
+    """The TLS files of one program, relative to PKI. `certificates` and `keys` are pairs: (server, client)."""
 
     program: str
     ca: str
@@ -36,7 +37,7 @@ class Credentials(NamedTuple):
     keys: tuple[str, str]
 
     def paths(self) -> list[Path]:
-        """All five files."""
+        """Return the paths of the CA file, both certificates and both keys."""
         return [PKI / name for name in (self.ca, *self.certificates, *self.keys)]
 
     def foreign(self) -> Path | None:
@@ -53,7 +54,8 @@ LIBVIRT = Credentials(
 QEMU = Credentials(
     "QEMU", "qemu/ca-cert.pem", ("qemu/server-cert.pem", "qemu/client-cert.pem"), ("qemu/server-key.pem", "qemu/client-key.pem")
 )
-"""QEMU has a CA of its own. A guest that takes over its QEMU can read this key, and libvirt's would make it root everywhere."""
+"""QEMU's files, which use a separate CA. A guest that takes over its QEMU process can read QEMU's key. With libvirt's key, that
+guest would become root on every node."""
 ALL = (LIBVIRT, QEMU)
 
 
@@ -142,8 +144,8 @@ def remove() -> list[Path]:
 
 
 def objection(address: str, port: int, timeout_s: float) -> str:
-    """Return why this node's libvirt and that at the address would refuse each other's certificates; "" if they would not, or
-    if there is no answer in time."""
+    """Test the TLS handshake with libvirt at `address`. Returns why a certificate is refused, or "" if both sides accept or if
+    there is no answer in time."""
     try:
         with socket.create_connection((address, port), timeout_s) as plain:
             return _handshake(plain, address)
@@ -156,11 +158,11 @@ def _handshake(plain: socket.socket, address: str) -> str:
     try:
         context.load_verify_locations(PKI / LIBVIRT.ca)
         context.load_cert_chain(PKI / LIBVIRT.certificates[1], PKI / LIBVIRT.keys[1], password="")
-    except (FileNotFoundError, ssl.SSLError) as error:  # not PermissionError: only root can look
+    except (FileNotFoundError, ssl.SSLError) as error:  # PermissionError is normal for users other than root
         return f"this node has no usable certificate in {PKI / 'libvirt'} ({error.strerror})"
     try:
         with context.wrap_socket(plain, server_hostname=address) as line:
-            accepted = line.recv(1) == b"\1"  # libvirt's verdict on the client's certificate
+            accepted = line.recv(1) == b"\1"  # libvirt sends 1 if it accepts the client's certificate
     except ssl.SSLCertVerificationError as error:
         return f"its certificate is not valid here ({error.verify_message})"
     except (ssl.SSLError, ConnectionResetError):
@@ -183,7 +185,7 @@ def _is_foreign(path: Path) -> bool:
 
 
 def _for_qemu() -> files.Owner:
-    """The owner of a private key that QEMU must read. It does not run as root."""
+    """Return the mode and owner for a private key that QEMU must read. QEMU does not run as root."""
     named: list[str] = []
     with contextlib.suppress(OSError):
         named = re.findall(r'(?m)^\s*group\s*=\s*"\+?([^"]+)"', QEMU_CONF.read_text(errors="replace"))
@@ -198,7 +200,7 @@ def _put(path: Path, pem: bytes, owner: files.Owner) -> None:
         for directory in reversed(path.parents):
             if not directory.exists():
                 directory.mkdir()
-                directory.chmod(0o755)  # whatever the umask is: QEMU must get through
+                directory.chmod(0o755)  # regardless of the umask, because QEMU must be able to enter the directory
         files.put(path, MARK + pem, owner, path.with_name(f".{path.name}.new"))
     except OSError as error:
         raise EffectError("certificates", files.words(error, path)) from None

@@ -2,8 +2,9 @@
 
 confchange/apply describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
 
-A reload is dangerous while a name server is dead: corosync looks up the names of all nodes, and stands still meanwhile, on all
-nodes. So corosync reloads only what it reads. If only priorities change, each node just tells its corosync the new version.
+A reload is dangerous while a name server is dead: corosync looks up the names of all nodes, and blocks on every node meanwhile.
+So corosync reloads only if a setting that it reads has changed. If only priorities change, each node just tells its corosync
+the new version.
 """
 
 import contextlib
@@ -42,8 +43,11 @@ class Corosync(Protocol):
 
 
 class ConfigFile:
-    """This node's corosync.conf behind the port `config`. `ours`: the content at the start. After an edit by somebody else,
-    the next change is reloaded. `worse`: why corosync would refuse the second file, but not the first, or ''."""
+    """Implements the port `config` for this node's corosync.conf.
+
+    `ours` identifies the content at the start. If the file is edited outside this daemon, the next change causes a reload.
+    `worse(old, new)` returns why corosync would refuse the new file but not the old file, or ''.
+    """
 
     def __init__(
         self,
@@ -56,16 +60,16 @@ class ConfigFile:
         self.versions = Versions(path)
         self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
         self.on_replaced: Callable[[str], None] = lambda path: None
-        """Is called when an edit by hand was replaced by another text, with the path under which the edit is kept."""
+        """Callback for a manual edit that was overwritten. It gets the path of the saved copy of the edit."""
         self.undone: Undone | None = None
         """The last rollback that is recorded on the disk."""
 
     def load(self) -> tuple[Cluster, bytes]:
-        """The file's facts and bytes. Raises ConfigError."""
+        """Return the parsed cluster configuration and the bytes of the file. Raises ConfigError."""
         return self.versions.load()
 
     async def perform(self, action: ConfigAction) -> Outcome:
-        """Carry out the action. Returns FAILED if the file rules it out; raises EffectError if the system refuses it.
+        """Carry out the action. Returns FAILED if the file does not allow it; raises EffectError if the system refuses it.
 
         `cluster` of a DONE outcome describes the file that is in place now (except after a reload, which changes no file).
         After a cancellation the thread continues, and the next action waits for it at the directory's lock.
@@ -96,7 +100,7 @@ class ConfigFile:
         return b""
 
     async def _renumber(self, before: bytes) -> None:
-        """Tell corosync the version of the file that has replaced `before`, unless it must reload this file."""
+        """Give corosync the version number of the file that replaced `before`, unless the change needs a reload."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # then corosync reloads the file
             after = await detached(self.versions.read)
             old, new, ours = config_id(before), config_id(after), self._ours
@@ -118,7 +122,7 @@ class ConfigFile:
 
 
 def _is_pushed(edit: bytes, action: InstallConfig) -> bool:
-    """Whether the action puts this very edit into force."""
+    """Whether the action installs the manually edited text `edit`, apart from the version number."""
     try:
         return with_version(edit, action.config.version) == action.text
     except ConfigError:

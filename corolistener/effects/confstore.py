@@ -75,10 +75,10 @@ class Versions:
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
         self.in_force = b""
-        """The file without edits by hand, if the caller knows it. `install` and `withdraw` update it."""
+        """The content of the file without manual edits, if the caller knows it. `install` and `withdraw` update it."""
 
     def load(self) -> tuple[Cluster, bytes]:
-        """The file's facts and bytes. Raises ConfigError if the file is missing or cannot be read."""
+        """Return the parsed configuration and the file's bytes. Raises ConfigError if the file is missing or unreadable."""
         text = self.read()
         return cluster_of(text, str(self.path)), text
 
@@ -96,7 +96,7 @@ class Versions:
         return [version for version in self.earlier() if version.id != here.id] + [here]
 
     def present(self) -> Version:
-        """The file itself. Raises ConfigError if it cannot be read or parsed, or if it is empty."""
+        """Return the version of the current file. Raises ConfigError if the file is unreadable, invalid or empty."""
         text, modified = _readable(self.path)
         if not text.strip():
             raise ConfigError(str(self.path), 0, "empty")
@@ -129,17 +129,17 @@ class Versions:
             self._keep_in_force(target, _present(target))
 
     def _keep_in_force(self, target: Path, current: bytes | None) -> int | None:
-        """Returns the version of `in_force` if `current` is another text, else None."""
+        """If `current` differs from `in_force`, save a copy of `in_force` and return its version. Otherwise return None."""
         if not self.in_force or current == self.in_force:
             return None
         version = config_id(self.in_force).version
         if _present(path := _kept_path(target, version)) != self.in_force:
-            # Without a file its mode is unknown, and the text may contain the ring's key.
+            # If the file is missing, its mode is unknown. Use 0600, because the text may contain the ring's key.
             _put(target, path, self.in_force, files.Owner(0o600) if current is None else files.owner_of(target.stat()))
         return version
 
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
-        """Install `text`, which `config` names, in place of the file, if it is a valid successor on node `me`.
+        """Replace the file by `text`, whose id is `config`, if the text is a valid successor on node `me`.
 
         If the file already has this text, it is only synced. `force` accepts a lower version and another cluster's file. A
         present file that cannot be parsed does not prevent the installation: it is kept as `.unreadable`. Returns facts for the
@@ -163,7 +163,7 @@ class Versions:
                 raise ConfigError(str(self.path), 0, f"the text received has version {facts.config_version}")
             name = UNREADABLE if parsed is None else str(parsed.version)
             if parsed is not None and edited is not None and parsed.version <= edited:
-                name = f"{edited}.{EDITED}"  # its version belongs to another text
+                name = f"{edited}.{EDITED}"  # another text already uses the version number of the edited file
             kept, self.in_force = _replace(target, current, name, text), text
         told = {
             "version": str(config.version),
@@ -248,7 +248,7 @@ def _replace(target: Path, current: bytes | None, version: str, text: bytes) -> 
         _put(target, target, text, files.Owner(FILE_MODE))
         return ""
     look, kept = target.stat(), _kept_path(target, version)
-    _kept_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # of an earlier cluster
+    _kept_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # a stale record from an earlier cluster
     _put(target, kept, current, files.owner_of(look, keep_time=True))
     _put(target, target, text, files.owner_of(look))
     _prune(target, kept)

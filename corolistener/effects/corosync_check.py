@@ -1,6 +1,6 @@
-"""Asks the program corosync: its version, and whether it would start with a new corosync.conf (`corosync -t`).
+"""Runs the corosync binary to get its version, and to test whether it would start with a new corosync.conf (`corosync -t`).
 
-That last check finds what depends on the machine, such as a missing key file or an address that this node does not have.
+The test finds errors that depend on the machine, such as a missing key file or an address that this node does not have.
 """
 
 import contextlib
@@ -14,9 +14,9 @@ from corolistener.coroconf.tree import parse
 from corolistener.errors import ConfigError
 
 LIMIT_S = 1.0
-"""corosync looks up names, and a name server may be dead."""
+"""Timeout for running corosync. It looks up names, and a name server may be down."""
 SILENT = (("to_stderr", "yes"), ("to_logfile", "no"), ("to_syslog", "no"))
-"""Replaces the file's section `logging`. Otherwise corosync's log would say that corosync ends."""
+"""The section `logging` for the test run. With the file's own section, corosync would write a misleading exit to its log."""
 LEAST = (3, 1, 3)
 """The oldest corosync that this program works with."""
 VERSION = re.compile(r"version '(\d+)\.(\d+)\.(\d+)")
@@ -29,8 +29,8 @@ def program() -> str | None:
 
 
 def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
-    """Return the version of the installed corosync, None if it is not installed or does not say it. Blocks. Raises OSError, and
-    subprocess.TimeoutExpired after `limit_s`."""
+    """Return the version of the installed corosync, None if it is not installed or does not print a version. Blocks. Raises
+    OSError, and subprocess.TimeoutExpired after `limit_s`."""
     path = program()
     if path is None:
         return None
@@ -42,7 +42,7 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
 def worse(old: bytes, new: bytes) -> str:
     """Return why corosync would not start with `new` here although it would start with `old`; "" otherwise. Blocks.
 
-    A node whose old file is no better must not block a change, and neither must a corosync that gives no answer.
+    A node whose old file is also refused must not block a change, and neither must a corosync that gives no answer.
     """
     why = objection(new)
     with contextlib.suppress(ConfigError):  # `old` cannot be parsed

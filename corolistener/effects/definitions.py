@@ -50,8 +50,8 @@ class Definitions:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
 
     def use(self, named: Iterable[tuple[VmName, str]]) -> None:
-        """Make these definitions the newest ones of their VMs, because the ledger names them: `_tidy` removes old ones."""
-        with contextlib.suppress(RuntimeError):  # closed
+        """Mark these definitions as the newest of their VMs. The ledger refers to them, so `_tidy` must not remove them."""
+        with contextlib.suppress(RuntimeError):  # the store is already closed
             self._thread.submit(self._touch, tuple(named))
 
     def _touch(self, named: Iterable[tuple[VmName, str]]) -> None:
@@ -115,7 +115,7 @@ class Definitions:
         self._tidy(path)
 
     def _tidy(self, newest: Path) -> None:
-        """Remove all but the newest KEPT definitions. The one that the ledger names is among them (`use`)."""
+        """Remove all but the newest KEPT definitions of a VM. `use` ensures that the ledger's definition stays."""
         with contextlib.suppress(OSError):
             others = [each for each in newest.parent.iterdir() if each.suffix == SUFFIX and each != newest]
             others.sort(key=lambda each: os.stat(each).st_mtime_ns, reverse=True)

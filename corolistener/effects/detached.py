@@ -24,7 +24,7 @@ def started(function: Callable[[], T]) -> concurrent.futures.Future[T]:
     def run() -> None:
         try:
             result.set_result(function())
-        except BaseException as error:  # noqa: BLE001 - not handled here, but carried to whoever awaits it
+        except BaseException as error:  # noqa: BLE001 - the future passes the exception to the caller
             result.set_exception(error)
 
     threading.Thread(target=run, daemon=True).start()
@@ -32,7 +32,7 @@ def started(function: Callable[[], T]) -> concurrent.futures.Future[T]:
 
 
 async def detached(function: Callable[[], T]) -> T:
-    """The function's result or exception. If this call is cancelled, the function continues and its result is dropped."""
+    """Run the function in a new thread and return its result. If cancelled, the function continues and its result is lost."""
     return await asyncio.wrap_future(started(function))
 
 
@@ -50,4 +50,4 @@ def abandon(status: int) -> None:
             finally:
                 os._exit(status)
 
-    atexit.register(end)  # it runs after Python has waited for ordinary threads
+    atexit.register(end)  # `end` runs after Python has joined all non-daemon threads

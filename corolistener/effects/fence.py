@@ -20,9 +20,9 @@ from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 
 LINK_S, LOOK_S = 5.0, 0.1
-"""How long a link may outlive its node before it contradicts the agent, and the interval between two checks."""
+"""How long a link may stay connected after the agent reports "off", and the interval between two checks of the link."""
 END_S = 4.0
-"""More than the time that a program needs to end after its timeout (effects/programs)."""
+"""Upper bound for the time that a program needs to end after its timeout (effects/programs)."""
 ON, OFF = 0, 2
 SHOWN = 300
 """Maximum length of an agent's last output line in a report, in characters."""
@@ -81,7 +81,7 @@ class FenceAgents:
         self._agents, self._names = tuple(agents), dict(names)
 
     async def close(self) -> None:
-        """Cancel the power-on of nodes. They stay off, and the log reports that."""
+        """Cancel all power-on attempts in progress, and log each of them. The fenced nodes stay off."""
         for node in list(self._rising):
             await self._stay_down(node)
         self._programs.close()
@@ -91,7 +91,7 @@ class FenceAgents:
         return tuple(sorted(node for node in self._names if node != self._me and self._levels(node)))
 
     def longest_ms(self) -> int:
-        """The longest time that one action may take, in ms: every agent hangs or is contradicted."""
+        """Return the longest duration of one action in ms, assuming that every agent and every link check times out."""
         sums = [sum(each.timeout_s + END_S + LINK_S for each in self._levels(node)) for node in self.nodes()]
         return int(1000 * max(sums, default=0))
 
@@ -173,7 +173,8 @@ class FenceAgents:
         return tuple((key, value.replace("{node}", str(node)).replace("{name}", name)) for key, value in agent.options)
 
     async def _contradicted(self, agent: Agent, node: NodeId) -> None:
-        """Return when no link to the node is connected. Raises EffectError if one still is after LINK_S, or if unknown."""
+        """Wait until all links to the node are down. Raises EffectError if a link is up after LINK_S, or if the state of the
+        links is unknown."""
         loop = asyncio.get_running_loop()
         end, why = loop.time() + LINK_S, "corosync does not say whether a link to it is still connected"
         try:

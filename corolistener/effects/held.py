@@ -1,8 +1,8 @@
-"""A file that names what a daemon on this node may hold, for its release when no daemon can do it (safety.md, rule 4).
+"""A file that lists the duties that this node's daemon may hold, so they can be released without it (safety.md, rule 4).
 
-The file contains the names of things, not whether they are held: releasing a thing that is not there is done at once. The file
-is in the run directory, so a restart of the machine removes it together with these things. It is read without any settings. The
-daemon keeps it locked while it runs, and removes it on a graceful leave.
+The file does not record whether a duty is held, because releasing a duty that is not held succeeds at once. The file is in the
+run directory, so a restart of the machine removes it together with the duties. It is read without any settings. The daemon
+keeps it locked while it runs, and removes it on a graceful leave.
 """
 
 import fcntl
@@ -19,8 +19,9 @@ NAME = "held.json"
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """What a daemon may hold. `address`, `prefix` and `device` are empty if no address follows the master. `invocation`:
-    systemd's id of the daemon's run. `orderly_ms`: time for an orderly stop of the service. `database`: facts for its hook."""
+    """The duties that a daemon may hold. `address`, `prefix` and `device` are empty if no address follows the master.
+    `invocation`: systemd's id of the daemon's run. `orderly_ms`: time for an orderly stop of the service. `database`: facts for
+    its hook."""
 
     boot: str
     node: int
@@ -36,11 +37,11 @@ class Held:
     invocation: str = ""
     database: Mapping[str, str] = field(default_factory=dict)
     facts: Mapping[str, str] = field(default_factory=dict)
-    """What all hooks get from the settings."""
+    """The facts from the settings that are passed to every hook."""
 
 
 class Claim:
-    """The file of one running daemon."""
+    """The file held.json, which a running daemon writes and keeps locked."""
 
     def __init__(self, directory: str) -> None:
         self._path = Path(directory, NAME)
@@ -62,7 +63,7 @@ class Claim:
         self._path.unlink(missing_ok=True)
 
     def close(self) -> None:
-        """Unlock the file before the process ends. Everything stays held, and the file still names it."""
+        """Unlock the file before the process ends. All duties stay held, and the file still lists them."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None

@@ -25,12 +25,13 @@ KEY_PATHS = (OWN_KEY, AUTHKEY)
 KEY_BYTES = {"key": 32, "authkey": 256}
 """Size of a new key. corosync takes no authkey of less than 128 bytes."""
 KEY_LEAST = 16
-"""A shorter key could be guessed."""
+"""Minimum size of a key in bytes. A shorter key could be guessed."""
 MODES = {"key": 0o600, "authkey": 0o400}
 
 
 def load_keys(paths: Sequence[Path] = KEY_PATHS) -> tuple[Key, ...]:
-    """All keys that exist, the one to use first. Raises ConfigError if there is none, or if one is too open or invalid."""
+    """Return all existing keys, the key in use first. Raises ConfigError if no key exists, or if a key is invalid or accessible
+    to other users."""
     found = tuple(Key(role(path), key) for path in paths if (key := _loaded(path)) is not None)
     if not found:
         others = "".join(f", nor {path}" for path in paths[1:])
@@ -74,7 +75,7 @@ def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tupl
 
 
 def next_of(path: Path) -> Path:
-    """The file of the key that a rotation brings."""
+    """Return the path of the new key during a rotation."""
     return path.with_name(f"{path.name}.next")
 
 
@@ -93,7 +94,7 @@ def rotating(paths: Sequence[Path]) -> bool:
 
 
 def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
-    """The key to use, and after it the other one that is valid during a rotation. Raises ConfigError."""
+    """Return the valid keys: the key in use, and during a rotation also the new or previous key. Raises ConfigError."""
     used = load_key(paths)
     path = next(each for each in paths if each.exists())
     others = (offered(path), _loaded(_previous_of(path))) if rotating([path]) else ()
@@ -101,7 +102,7 @@ def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
 
 
 def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
-    """A new key for each one that exists: that of an unfinished rotation, or a random one. Raises ConfigError."""
+    """Return a successor for each existing key: the key of an unfinished rotation, or a random key. Raises ConfigError."""
     load_keys(paths)
     present = [path for path in paths if path.exists()]
     return tuple(Key(role(path), offered(path) or secrets.token_bytes(KEY_BYTES[role(path)])) for path in present)

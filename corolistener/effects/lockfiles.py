@@ -1,8 +1,8 @@
 """The effect of lane `lock`: the files that tell VMmanager that it may start here, and that it was moved here.
 
-The directory is /tmp by default, where every user may create our names before we do. A lock file counts only if it is a regular
-file of ours whose content, a line of JSON, names this node and this boot. This node's older locks are removed. Any other file
-is renamed to `NAME.aside-N`, never followed, opened or removed: an administrator may want to see it.
+The directory is /tmp by default, where every user may create files with our names first. A lock file is valid only if it is a
+regular file of ours whose content, a line of JSON, names this node and this boot. This node's older locks are removed. Any
+other file is renamed to `NAME.aside-N`, never followed, opened or removed: an administrator may want to see it.
 
 Nothing is synced to the disk, because a lock is valid only in this boot and must not survive a crash.
 
@@ -43,7 +43,7 @@ Facts = tuple[tuple[str, str], ...]
 
 
 class LockFiles:
-    """The lock files of one node in one boot. `cleared` contains what `open` found and removed, as facts for a log entry."""
+    """The lock files of one node in one boot. `cleared` lists the stale files that `open` removed, as facts for a log entry."""
 
     def __init__(self, directory: str, node: int, boot: str) -> None:
         self._directory, self._node, self._boot = directory, node, boot
@@ -51,7 +51,7 @@ class LockFiles:
         self.cleared: Facts = ()
 
     async def open(self) -> None:
-        """Remove what an earlier boot or another program left. If that fails, the daemon starts all the same."""
+        """Clear files that an earlier boot or another program left. If that fails, the daemon still starts."""
         try:
             self.cleared = await self.clear_stale()
         except EffectError as error:
@@ -80,7 +80,7 @@ class LockFiles:
         return await self._in_thread("found", look)
 
     async def clear_stale(self) -> Facts:
-        """Ensure that only locks of this boot have our names. This node's older locks are removed, other files are renamed."""
+        """Clear stale files from the lock paths: remove this node's locks from earlier boots, and rename foreign files."""
 
         def clear() -> Facts:
             stale = [lock for lock in Lock if _owner(self._path(lock)) != (self._node, self._boot)]

@@ -1,5 +1,5 @@
 """The list of managed VMs and disks for libvirt's hook (vmmgr_hooks/libvirt/qemu), which needs it even if no daemon runs. A
-superfluous line only makes the hook ask the daemon in vain. A missing line lets a VM start without a check."""
+superfluous line only causes an unnecessary request to the daemon. A missing line lets a VM start without a check."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -8,7 +8,7 @@ from corolistener.effects.files import Owner, put, words
 from corolistener.errors import EffectError
 
 NAME = "managed"
-"""The file in the state directory. Each line is the name or UUID of a VM, or the place of a disk."""
+"""The file in the state directory. Each line is the name or UUID of a VM, or the location of a disk."""
 
 
 def keep(state: str, lines: Iterable[str]) -> None:

@@ -1,4 +1,4 @@
-"""Detects a ledger file that was restored or cloned, so that it does not pass for the file that was written last.
+"""Detects a ledger file that was restored or cloned, so that it is not mistaken for the file that was written last.
 
 | event | detected by |
 |---|---|
@@ -48,7 +48,7 @@ def marks_of(path: Path, serial: str) -> Marks:
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
         generation = ""
-        with contextlib.suppress(OSError):  # not every file system has one
+        with contextlib.suppress(OSError):  # not every file system has inode generations
             found = fcntl.ioctl(descriptor, GET_GENERATION, bytes(struct.calcsize("l")))
             generation = f".{struct.unpack('l', found)[0] & 0xFFFFFFFF}"
         return Marks(f"{os.fstat(descriptor).st_ino}{generation}", machine(), serial)
@@ -57,7 +57,7 @@ def marks_of(path: Path, serial: str) -> Marks:
 
 
 def machine() -> str:
-    """A hash that identifies this machine, because its ids are private. '' if it has none."""
+    """Return a hash of this machine's ids, or '' if it has no ids. The ids are hashed because they are private."""
     known = []
     for path in MACHINE:
         with contextlib.suppress(OSError, UnicodeError):
@@ -75,7 +75,7 @@ def decode(text: str) -> Marks:
 
 
 def difference(was: Marks, now: Marks) -> str:
-    """Why the file is not the one that was written last, '' if it may be."""
+    """Compare stored and current marks. Returns why the file cannot be the last written ledger, or '' if the marks match."""
     if was.machine and now.machine and was.machine != now.machine:
         return "it was written on another machine"
     if was.file != now.file:
@@ -117,7 +117,7 @@ class Counter:
         return "", Version()
 
     def contradicts(self, version: Version, serial: str) -> str:
-        """Why a ledger with this version is not the one that was written last, '' if it may be."""
+        """Return why the counter shows that this ledger is outdated or foreign, or '' if the counter does not show that."""
         known, newest = self.read()
         if known and serial and known != serial:
             return "it is another ledger than the one that this node has written"

@@ -36,13 +36,13 @@ NAME = "ledger.sqlite"
 COMPANIONS = ("", "-wal", "-shm", "-journal")
 """Suffixes of the files that SQLite uses: the database itself and the files beside it."""
 APPLICATION = 0x434C4C44
-"""`application_id`: "CLLD"."""
+"""SQLite's `application_id` of a ledger file: "CLLD" in ASCII."""
 SCHEMA = 1
-"""`user_version`. Newer programs write higher values."""
+"""The schema version, stored as SQLite's `user_version`. Newer programs write higher values."""
 WAL = "PRAGMA journal_mode = WAL"
 TABLE = """CREATE TABLE ledger (kind TEXT, key TEXT, row TEXT, sum INTEGER, PRIMARY KEY (kind, key)) WITHOUT ROWID"""
 BESIDE = "CREATE TABLE IF NOT EXISTS beside (name TEXT PRIMARY KEY, row TEXT, sum INTEGER) WITHOUT ROWID"
-"""A table with the `marks` of the file, and the versions `heard` from other nodes' disks. Older programs ignore it."""
+"""A table with the `marks` of the file, and the versions that other nodes have reported (`heard`). Older programs ignore it."""
 LOCK_S = 2.0
 """How long to wait for an earlier process that still has the file locked."""
 DAMAGES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_FORMAT, sqlite3.SQLITE_ERROR}
@@ -102,7 +102,10 @@ class LedgerFile:
         return LedgerRecalled(self._version, content, heard, doubt)
 
     def _recall_from_copy(self) -> LedgerRecalled:
-        """Read a copy: SQLite cannot read a WAL file without write access. Closing a descriptor of a file drops its locks."""
+        """Read the ledger from a temporary copy, because SQLite cannot read a WAL file without write access.
+
+        The database is closed first: copying closes a descriptor of the file, which drops its locks.
+        """
         self.close()
         with tempfile.TemporaryDirectory() as scratch:
             for companion in COMPANIONS:
@@ -215,7 +218,7 @@ class LedgerFile:
         if not os.path.lexists(self.path):
             self._create()
         self._place = self._ours()
-        self._marks = marks.marks_of(self._marked, "")  # before SQLite locks it: closing any descriptor drops all locks
+        self._marks = marks.marks_of(self._marked, "")  # must precede SQLite's lock: closing any descriptor drops all locks
         db = self._connected()
         schema, application = _number(db, "user_version"), _number(db, "application_id")
         if application != APPLICATION or schema < 1:
@@ -228,7 +231,7 @@ class LedgerFile:
         return db
 
     def _create(self) -> None:
-        """Create an empty ledger on disk, or nothing. A file without a ledger is therefore always an incomplete one."""
+        """Create an empty ledger file, and remove it on failure. So a file without a ledger is always incomplete."""
         with files.opened(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
             pass
         try:
@@ -253,7 +256,7 @@ class LedgerFile:
         return self._db
 
     def _ours(self) -> tuple[int, int]:
-        """Device and inode of the file, which is made private. Raises Damaged unless it is a regular file of ours."""
+        """Set the file's mode to 0600 and return its device and inode. Raises Damaged unless it is a regular file of ours."""
         look = os.lstat(self.path)
         if not stat.S_ISREG(look.st_mode) or look.st_uid != os.geteuid():
             raise Damaged("it is not a regular file of ours")
@@ -305,7 +308,7 @@ def _content(db: sqlite3.Connection) -> list[rows.Row]:
 
 
 def _beside(db: sqlite3.Connection) -> tuple[marks.Marks, tuple[tuple[NodeId, Version], ...]]:
-    """The marks with which the file was written, and the versions heard. Both are empty in an older file. Raises Damaged."""
+    """Return the stored marks and the ledger versions of other nodes. Both are empty in an older file. Raises Damaged."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'beside'").fetchall():
         return marks.Marks(), ()
     found = {}

@@ -1,7 +1,7 @@
-"""Finds the IP addresses of ring addresses, also while no name server answers: it may be a VM of this cluster.
+"""Resolves ring addresses to IP addresses, even if the name server is down. The name server may be a VM of this cluster.
 
 corosync resolves the names in its file only when it starts or reloads, and knows the addresses from then on. So it is asked
-first. The resolver is asked at the same time, about all names at once. After LOOK_UP_S, its last good answers count.
+first. The resolver is asked at the same time, about all names at once. After LOOK_UP_S, its last good answers are used.
 """
 
 import ipaddress
@@ -28,9 +28,9 @@ _known: dict[str, Found] = {}
 
 
 def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
-    """The IP addresses of each ring address: itself, or the answers for a name. Empty if nobody knows the name in time."""
+    """Map each ring address (IP address or name) to its IP addresses. The set is empty if a name is not resolved in time."""
     found = {text: frozenset((literal,)) if (literal := address_of(text)) else Found() for text in addresses}
-    names = [text for text, literal in found.items() if text and not literal]  # the resolver takes an empty name for this host
+    names = [text for text, literal in found.items() if text and not literal]  # an empty name would resolve to this machine
     if names:
         end = time.monotonic() + within_s
         corosync, asked = started(names_of_corosync), {name: started(partial(_asked, name)) for name in names}
@@ -40,7 +40,7 @@ def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str,
 
 
 def unresolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
-    """The names that the resolver does not find in time. corosync asks it again at each reload, and stands still meanwhile."""
+    """Return the names that do not resolve in time. corosync resolves all names at each reload, and blocks meanwhile."""
     end = time.monotonic() + within_s
     asked = {name: started(partial(_asked, name)) for name in addresses if name and address_of(name) is None}
     return [name for name, answer in asked.items() if not _until(end, answer)]
@@ -79,7 +79,7 @@ def _address_in_ring(nodes: Cfg, node: int, link: int) -> str:
 
 
 def _asked(name: str) -> Found:
-    """The resolver's answers, which may take it a minute."""
+    """Resolve a name and cache the addresses. Returns an empty set on failure. May block for a minute."""
     try:
         answers = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):

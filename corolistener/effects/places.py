@@ -1,7 +1,7 @@
-"""Checks the places that the daemon writes to: other users must not own them, put files into them, or replace them.
+"""Checks the paths that the daemon writes to: other users must not own them, put files into them, or replace them.
 
 A user who plants a symbolic link, a pipe or a hard link under a name that root writes to can make root write elsewhere, wait,
-or disclose secrets. Every place is therefore checked when a daemon starts, as slave or as master, and by `corolistener check`.
+or disclose secrets. Every path is therefore checked when a daemon starts, as slave or as master, and by `corolistener check`.
 """
 
 import os
@@ -64,14 +64,14 @@ def require_run(directory: str) -> None:
     try:
         look = os.stat(directory)
     except OSError:
-        return  # the process that listens there creates it
+        return  # the daemon creates the directory when it starts to listen
     if look.st_mode & trust.OTHERS_WRITE:
         mode = stat.S_IMODE(look.st_mode)
         raise ConfigError(directory, 0, f"others can put sockets here (mode {mode:04o}): chmod 0755 {quote(directory)}")
 
 
 def planted(state: str, locks: str) -> Iterator[tuple[str, str]]:
-    """(path, problem and remedy) for every entry under our names that root did not create. Blocks."""
+    """Yield (path, problem and remedy) for each state or lock file that another user may have planted. Blocks."""
     yield from _inside(Path(state))
     if (why := trust.objection(locks)) is not None:
         yield locks, why
@@ -106,7 +106,7 @@ def stranger(path: Path) -> str | None:
 
 
 def judged(look: os.stat_result, path: Path) -> str | None:
-    """The same check for a known `lstat` result. Locks, logs and ledgers have one name, so hard links are a problem."""
+    """Like `stranger`, for a given `lstat` result. Hard links are refused: our locks, logs and ledgers have only one name."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")
         return f"there is {kind} in its place, of {trust.user(look.st_uid)}: remove {path}"

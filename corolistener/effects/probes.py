@@ -1,7 +1,7 @@
-"""Checks every few seconds whether this node could hold what a master holds, before it is needed (safety.md, rule 17).
+"""Checks every few seconds whether this node could take the master's duties, before a takeover (safety.md, rule 17).
 
-Each check does what the real action needs: a file is created in the directories, the device exists, the hook can be executed.
-The checks run in a separate thread, because a hanging disk is one of the problems that they find.
+Each check tests a precondition of the real action: a file can be created in the directories, the device exists, the hook can be
+executed. The checks run in a separate thread, because a hanging disk is one of the problems that they find.
 """
 
 import asyncio
@@ -24,14 +24,15 @@ HANGS_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What a master needs on this node. `device` is '' if no address follows the master."""
+    """The directories, device and programs that a master needs on this node. `device` is '' if no address
+    follows the master."""
 
     directories: tuple[tuple[str, str], ...]
     """The purpose and path of each directory."""
     device: str = ""
     programs: tuple[str, ...] = ()
     unit: str = ""
-    """'' if the service is not a systemd unit."""
+    """The systemd unit of the service, or '' if the service is not a unit."""
 
 
 def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
@@ -40,7 +41,7 @@ def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
 
 
 class Probes:
-    """Runs the checks. `observe` is called with each result of `run`. `known` returns problems that others found."""
+    """Runs the checks. `observe` is called with each result of `run`. `known` returns problems found elsewhere."""
 
     def __init__(self, needs: Needs, observe: Callable[[Event], None], known: Callable[[], tuple[str, ...]] = tuple) -> None:
         self.needs, self._known = needs, known
@@ -71,7 +72,7 @@ class Probes:
 
 
 def problems(needs: Needs) -> tuple[str, ...]:
-    """Everything that a master needs and that is not available here now, one text for each problem."""
+    """Return one message for each requirement of a master that this node does not meet now."""
     found = [_unwritable(what, path) for what, path in needs.directories]
     if needs.device and not exists(needs.device):
         found.append(f"device {needs.device}: is not there")

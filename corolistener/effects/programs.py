@@ -1,4 +1,4 @@
-"""Runs programs for effects (hooks, fence agents), reads their stderr, and ends them with all that they have started.
+"""Runs programs for effects (hooks, fence agents), reads their stderr, and ends them with their child processes.
 
 A program runs in its own session, without terminal, without our descriptors, in an otherwise clean environment, and without our
 protection from the OOM killer. Its stdout is discarded. It may leave processes running, as long as it ends itself. If its
@@ -79,7 +79,7 @@ class Programs:
         return program
 
     def close(self) -> None:
-        """Stop reading from processes that programs left running. These processes continue."""
+        """Close the stderr pipes of programs that have exited. Their background processes keep running."""
         for program in list(self._programs):
             if program.exited.done():
                 program.close()
@@ -136,7 +136,7 @@ class Program:
         self._loop.add_reader(self._stderr, self._hear)
 
     def signal(self, number: int) -> bool:
-        """Send a signal to the whole group; False if it has no member left. Its number is not reused while it has a member."""
+        """Signal the process group. Returns False if it is empty. A group's id is not reused while it has a member."""
         try:
             os.killpg(self._process.pid, number)
         except ProcessLookupError:
@@ -184,7 +184,7 @@ def _expose(pid: int) -> None:
         with open(f"/proc/{pid}/oom_score_adj", "w") as setting:
             setting.write("0")
     except OSError:
-        pass  # it has ended already
+        pass  # the process has already ended
 
 
 async def _end(program: Program) -> None:
@@ -207,7 +207,7 @@ async def _gone(program: Program, limit_s: float) -> bool:
 
 
 async def _outlast(task: "asyncio.Task[Program]") -> None:
-    """Wait for a task that ends by itself, even if cancelled again, because the caller relies on its end."""
+    """Wait until the task ends, and ignore further cancellations, because the caller needs the task to be finished."""
     while not task.done():
         try:
             await asyncio.wait((task,))

@@ -39,9 +39,9 @@ from corolistener.wire import pull as wire
 TIMEOUT_S = 5.0
 """The longest delay of a node's start if no node answers."""
 DEAD_MS = 10_000
-"""After this time without a packet from a node that has taken the question, the connection counts as closed."""
+"""TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
-"""The reason if a node has taken the question, and gave no answer. It may have added or removed a node."""
+"""The failure reason if a node received the request but did not answer. It may still have added or removed a node."""
 
 
 class Pulled(Enum):
@@ -63,7 +63,7 @@ class Newcomer:
     corosync: str
 
     def named(self, asks_from: str) -> wire.Newcomer:
-        """The same for the frame."""
+        """Convert to the wire format. `asks_from` is the ring address if `ring` is empty."""
         own = tuple(map(str, sorted(own_addresses(), key=str)))[: wire.OWN_MOST]
         return wire.Newcomer(self.ring or (asks_from,), own, self.name, self.corosync, int(time.time() * 1000))
 
@@ -77,8 +77,8 @@ class Pull:
     file. `me` is this node's id if the machine's addresses do not show it. `settings`: also fetch the settings file of
     `source`, and write it to this path. An earlier file is kept as `.old`. `newcomer`: with a token, ask the member to add this
     machine to the nodelist; `ring` may be empty for the address from which the question comes. `events`: also fetch these
-    events of each node's store (effects/store/sharing). `leaver`: ask it to remove this node, which has left the ring.
-    `rotation`: ask it to do this step of a key rotation.
+    events of each node's store (effects/store/sharing). `leaver`: ask the member to remove this node, which has left the ring.
+    `rotation`: ask the member to do this step of a key rotation.
     """
 
     conf: Path
@@ -118,7 +118,7 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class PullResult:
-    """What a pull found and did. `failures` are (address, reason); `warnings` are sentences; `keys` are the files written, and
+    """The report of a pull. `failures` are (address, reason); `warnings` are sentences; `keys` are the files written, and
     `settings` is the settings file if it was written."""
 
     result: Pulled
@@ -142,7 +142,7 @@ class Local:
 
 @dataclass(frozen=True, slots=True)
 class Asker:
-    """How to ask, and the secret that authenticates the question. An empty `cluster` accepts any cluster."""
+    """The parameters of a request, and the secret that authenticates it. An empty `cluster` accepts any cluster."""
 
     port: int
     secret: bytes
@@ -171,7 +171,7 @@ def pull(wanted: Pull) -> PullResult:
 
 
 def compare(wanted: Pull) -> PullResult:
-    """Ask as `pull` does, but install nothing. `chosen` is the other nodes' file if it is newer than the own one.
+    """Ask as `pull` does, but install nothing. `chosen` is the other nodes' file if it is newer than the local file.
 
     Raises ConfigError (own file or key unusable), RequestRefused (invalid token).
     """
@@ -199,7 +199,7 @@ def ask_removal(wanted: Pull, me: NodeId) -> None:
 
 
 def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
-    """The answers and the own file, without a decision. Raises as `pull` does."""
+    """Query the other nodes. Returns their answers and the local file, and installs nothing. Raises as `pull` does."""
     secret = wire.token_of(wanted.token) if wanted.token else load_key(wanted.key_paths)
     local = _local(wanted)
     any_cluster = local is None or wanted.token or wanted.force
@@ -222,7 +222,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
 
 
 def _local(wanted: Pull) -> Local | None:
-    """The own file. Raises ConfigError if it cannot be read but is needed to find the nodes to ask."""
+    """Read the local corosync.conf. If it is unusable, return None if a source is given, and otherwise raise ConfigError."""
     try:
         text = Versions(wanted.conf).read()
         facts = read_facts(parse(text, str(wanted.conf)))
@@ -289,7 +289,7 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 async def _exchange(address: str, asker: Asker) -> Answered:
     try:
-        async with asyncio.timeout(TIMEOUT_S):  # shorter than that of a node that is being added
+        async with asyncio.timeout(TIMEOUT_S):  # connecting gets a shorter timeout than the addition of a node
             reader, writer = await _connected(address, asker.port)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
@@ -318,7 +318,7 @@ async def _exchange(address: str, asker: Asker) -> Answered:
 
 
 async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> wire.Answer | wire.Refusal:
-    """Wait for the reply. A node may need a minute for it, so TCP must find out if it has died. Raises PeerError, EOFError."""
+    """Wait for the reply, which may take a minute. TCP keepalives detect a dead node. Raises PeerError, EOFError."""
     line = writer.get_extra_info("socket")
     try:
         line.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -330,7 +330,10 @@ async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 def _ahead(theirs: float, asked: float, answered: float) -> float:
-    """By how many seconds a clock is ahead that was read between two looks at ours; negative if behind, 0 if maybe equal."""
+    """Return the minimum offset in seconds of a remote clock that was read between our times `asked` and `answered`.
+
+    The offset is positive if that clock is ahead, negative if it is behind, and 0 if the clocks may be equal.
+    """
     return max(0.0, theirs - answered) + min(0.0, theirs - asked)
 
 
@@ -348,7 +351,7 @@ async def _connected(address: str, port: int) -> tuple[asyncio.StreamReader, asy
 
 
 def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
-    """The facts of an authentic file. Raises PeerError if it does not match the answer or is another cluster's."""
+    """Parse an authenticated file. Raises PeerError if it does not match the answer or belongs to another cluster."""
     try:
         facts = read_facts(parse(file.text, f"the file of {address}"))
     except ConfigError as error:
@@ -367,12 +370,12 @@ async def receive(reader: asyncio.StreamReader, most: int) -> bytes:
 
 
 def printable(text: str) -> str:
-    """Untrusted text on one line, without control characters."""
+    """Replace line breaks and other unprintable characters in untrusted text by `?`."""
     return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
 def _settled(found: PullResult, wanted: Pull, local: Local | None) -> PullResult:
-    """Decide between the own file and the answers, and install the result. Raises EffectError."""
+    """Decide between the local file and the answers, and install the result. Raises EffectError."""
     best, warnings = _newest(found.answers)
     found = replace(found, warnings=tuple(warnings))
     regardless = wanted.force or bool(wanted.token)
@@ -388,7 +391,7 @@ def _settled(found: PullResult, wanted: Pull, local: Local | None) -> PullResult
 
 
 def _install_settings(path: Path, text: bytes) -> Path | None:
-    """Write the settings file, and return its path; None if there was none or if it is there already. Raises EffectError."""
+    """Write the settings file and return its path. Returns None if `text` is empty or unchanged. Raises EffectError."""
     try:
         with contextlib.suppress(FileNotFoundError):
             if path.read_bytes() == text:
@@ -409,7 +412,7 @@ def _beside(path: Path) -> Path:
 
 
 def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
-    """The answer with the highest version. If contents differ, the one on most nodes wins, then the one of the lowest node."""
+    """Return the answer with the highest version, and warnings. Ties go to the most common content, then the lowest node id."""
     version = max(answer.id.version for answer in answers)
     newest = [answer for answer in answers if answer.id.version == version]
     counts = Counter(answer.id for answer in newest)
@@ -426,7 +429,7 @@ def _doubts(local: Local, best: Answered) -> list[str]:
 
 
 def _here(best: Answered) -> NodeId:
-    """This machine's id in the answered file. Raises ConfigError if it is not in it."""
+    """Return this machine's node id in the received file. Raises ConfigError if the file does not list this machine."""
     if best.here is not None:
         return best.here
     path = f"the file of {best.address}, version {best.id.version}"

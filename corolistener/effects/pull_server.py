@@ -1,8 +1,8 @@
 """Answers `config pull`: a TCP server on this node's ring addresses. The protocol and its security: wire/pull.
 
 Any host on the network may connect. An unknown client can use only a limited number of bytes, a limited time, and one of
-CLIENTS_MOST places. If all are taken, the oldest connection is closed for the new one, because an honest client needs its place
-only for milliseconds. An error on a connection ends only that connection.
+CLIENTS_MOST connection slots. If all are taken, the oldest connection is closed for the new one, because an honest client needs
+its slot only for milliseconds. An error on a connection ends only that connection.
 """
 
 import asyncio
@@ -41,8 +41,8 @@ def boottime_s() -> float:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A valid join token. `uses`: for how many nodes it is still good. `adds`: these are added to the nodelist. Otherwise they
-    must be in it."""
+    """A valid join token. `uses`: how many more nodes may use it. `adds`: if True, these nodes are added to the nodelist.
+    Otherwise they must already be listed."""
 
     secret: bytes
     end_s: float
@@ -58,7 +58,7 @@ class Tokens:
         self._valid: dict[bytes, Token] = {}
 
     def new(self, adds: int = 0) -> str:
-        """A new token, which the operator copies to the new node. It is good for one node that is in the nodelist, or for
+        """A new token, which the operator copies to the new node. It is valid for one node that is in the nodelist, or for
         `adds` nodes that are added to it."""
         token = wire.new_token()
         while len(self._valid) >= TOKENS_MOST:
@@ -108,7 +108,7 @@ class PullServer:
 
     All four are called in a thread, so they may block. They may raise CorolistenerError or OSError.
 
-    With a `keyring`, the keys can be rotated: then it says which keys are valid.
+    With a `keyring`, the keys can be rotated: the keyring then determines which keys are valid.
     """
 
     def __init__(
@@ -123,10 +123,11 @@ class PullServer:
     ) -> None:
         self.tokens = Tokens()
         self.admit: Callable[[wire.Newcomer, bool], Awaitable[None]] | None = None
-        """Checks a machine that joins. If the second argument is True, also adds it to the nodelist. Raises RequestRefused."""
+        """Callback that checks a joining machine. If its second argument is True, it also adds the machine to the nodelist. It
+        raises RequestRefused."""
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
-        """Removes a node that has left from the nodelist. If the second argument is True, only if `admit` has added it. Raises
-        RequestRefused."""
+        """Callback that removes a departed node from the nodelist. If its second argument is True, it removes only a node that
+        `admit` has added. It raises RequestRefused."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
         self._events, self._keyring = events, keyring
@@ -231,7 +232,7 @@ class PullServer:
         return await detached(lambda: wire.answer(secret, greeting, question, file, keys, settings(), events()))
 
     def _authorized(self, greeting: wire.Greeting, question: wire.Question) -> tuple[bytes, Token | None]:
-        """The secret with which the question was made, and its token if it is one. Raises Refused."""
+        """Authenticate the question. Returns the matching secret, and the token if a token was used. Raises Refused."""
         token = self.tokens.find(question.token_id) if question.token_id else None
         if question.token_id and token is None:
             raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")
@@ -249,7 +250,7 @@ class PullServer:
         finally:
             self._keys = self._keyring.keys
         if rotation.step is wire.Step.RETIRE:
-            self.tokens.revoke()  # an earlier token would give the new key away
+            self.tokens.revoke()  # the holder of an earlier token could otherwise fetch the new key
 
     def _file(self) -> wire.File:
         try:

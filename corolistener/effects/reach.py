@@ -1,5 +1,5 @@
-"""Asks whether ports of other machines answer: TCP ports by a connection, the UDP ports of the ring by corosync's own pings.
-Also asks whether a port of this machine is free. Blocks."""
+"""Tests whether ports of other machines are reachable: TCP ports by connecting, the ring's UDP ports by corosync's pings. Also
+tests whether a local port is free. Blocks."""
 
 import asyncio
 import os
@@ -15,14 +15,14 @@ from corolistener.ids import NodeId
 
 PREFIX = "stats.knet.node"
 PINGS = 8
-"""corosync sends at least two pings a second on each link. If this many have no answer, the link does not work."""
+"""Number of unanswered pings after which a link is considered broken. corosync sends at least two a second on each link."""
 
 Place = tuple[str, int]
 """An address and a TCP port."""
 
 
 class Reached(Enum):
-    """What a TCP port does. CLOSED: the machine answers that no program listens."""
+    """The result of connecting to a TCP port. CLOSED: the machine answers that no program listens."""
 
     OPEN = "open"
     CLOSED = "closed"
@@ -30,7 +30,7 @@ class Reached(Enum):
 
 
 def reach(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
-    """Connect to all places at once. A port that does not answer in time, or only by a router or a firewall, is SILENT."""
+    """Connect to all ports in parallel. The result is SILENT after a timeout, or an error from a router or firewall."""
 
     async def all_of_them() -> dict[Place, Reached]:
         wanted = tuple(places)
@@ -73,7 +73,7 @@ def silent_links() -> tuple[tuple[NodeId, int], ...]:
 def taken(address: Address, port: int, kind: socket.SocketKind) -> str:
     """Return why no program can listen on a port of this machine now; "" if it is free."""
     with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, kind) as probe:
-        if kind is socket.SOCK_STREAM:  # connections that have ended do not keep a port
+        if kind is socket.SOCK_STREAM:  # closed connections (TIME_WAIT) must not make the port look busy
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((str(address), port))

@@ -19,7 +19,7 @@ PROXMOX = Path("/etc/pve/ha/resources.cfg")
 
 
 class Rival(NamedTuple):
-    """A program that has VMs in its care, and how to take them out of it while they run."""
+    """Another program that manages VMs. `mend`: instructions to remove the VMs from its control without stopping them."""
 
     name: str
     vms: tuple[str, ...]
@@ -31,7 +31,7 @@ class Rival(NamedTuple):
 
 
 def rivals() -> Iterator[Rival]:
-    """Yield the programs that run and have VMs in their care. Raises ConfigError if a file of theirs cannot be read."""
+    """Yield the other running programs that manage VMs. Raises ConfigError if their configuration cannot be read."""
     if vms := tuple(each.get("id", "?") for each in _pacemakers(VMS)):
         mend = "`crm_attribute --name maintenance-mode --update true`, then `systemctl disable --now pacemaker` on every node"
         yield Rival("Pacemaker", vms, f"{mend}; the VMs go on running")
@@ -62,7 +62,7 @@ def _runs(program: str) -> bool:
         try:
             if path.read_text(errors="replace").strip() == program:
                 return True
-        except OSError:  # it has ended
+        except OSError:  # the process has ended
             continue
     return False
 

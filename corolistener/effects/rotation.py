@@ -30,7 +30,8 @@ def ring_key(document: Document) -> Path | None:
 class Keyring:
     """The shared keys of node `me`, as they were after the last step. `conf`: its corosync.conf. Raises ConfigError.
 
-    `keys`: those in use. `valid`: the secrets with which other nodes may ask. `rotating`: a rotation is not finished.
+    `keys`: the keys in use. `valid`: the secrets that authenticate requests of other nodes. `rotating`: a
+    rotation is not finished.
     """
 
     def __init__(self, paths: Sequence[Path], conf: Path, me: NodeId) -> None:
@@ -44,7 +45,7 @@ class Keyring:
         self.rotating = keys.rotating(self._paths)
 
     def take(self, rotation: Rotation) -> None:
-        """Do a step. Raises RequestRefused if it does not fit this node's files; ConfigError, EffectError."""
+        """Perform one rotation step. Raises RequestRefused if this node's files do not allow it; ConfigError, EffectError."""
         with self._turn:
             try:
                 self._take(rotation)

@@ -1,4 +1,4 @@
-"""The effect of lane `service`: the manager that runs only on the master, through hooks that an administrator may replace.
+"""The effect of lane `service`: controls the manager that runs only on the master. It uses hooks that can be replaced.
 
 The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets the facts as JSON on stdin, and
 as text in COROLISTENER_* variables of an otherwise clean environment. Exit status 0 means done, 75 try again later. Any other
@@ -29,14 +29,15 @@ OUTPUT_MOST = 1000
 """Characters from the end of a hook's stderr that are logged."""
 DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
-"""How long a failed promotion counts against this node. Only the next promotion can show that its cause is gone."""
+"""How long a failed promotion is reported as a problem of this node. Only the next promotion can show that
+the cause is gone."""
 NO_REPLICA = (
     "this node has `replication: off`, so the service waits for a node with a replica;"
     " to use old data that is here, run `corolistener node edit NODE --replication on`"
 )
 
 Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
-"""A list can be long, so it is only on stdin."""
+"""A value that is passed to a hook. Lists can be long, so they are passed only on stdin."""
 
 
 class Programs(Protocol):
@@ -56,8 +57,8 @@ class Service:
     """Runs one hook at a time: a stop begins only after a cancelled start has really ended. A kill does not wait.
 
     `mark` is in the environment of hooks and of all processes that they start. `database`: the facts for the hook that controls
-    the service's PostgreSQL server, and its path (`database_hook`). Empty: the service has no such server. `facts`: what all
-    hooks get from the settings. `say` writes a log entry: its code, and its fields as keywords.
+    the service's PostgreSQL server, and its path (`database_hook`). Empty: the service has no such server. `facts`: values from
+    the settings that every hook gets. `say` writes a log entry: its code, and its fields as keywords.
     """
 
     def __init__(
@@ -77,19 +78,19 @@ class Service:
         self._running = Running()
 
     def configure(self, programs: Programs, database: Mapping[str, str], facts: Mapping[str, str] | None = None) -> None:
-        """Use these programs, this database and these facts from the next action on. Earlier failures count no more."""
+        """Use these programs, this database and these facts from the next action on. Earlier failures are forgotten."""
         self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
         self._failed.clear()
 
     def problems(self) -> tuple[str, ...]:
-        """Why this node's database should not become the primary: it has failed to follow, or to be promoted."""
+        """Return the recent failures of `follow` and `promote`. With such failures this database should not become primary."""
         return tuple(why for at, why in self._failed.values() if time.monotonic() < at + UNFIT_S)
 
     async def open(self) -> None:
         """Do nothing, because hooks need no preparation."""
 
     async def close(self) -> None:
-        """Stop reading from processes that hooks left running. These processes continue."""
+        """Close the stderr pipes of hooks that have exited. Their background processes keep running."""
         self._running.close()
 
     async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
@@ -120,7 +121,7 @@ class Service:
 
     async def _relocate(self, action: RelocateVms) -> Outcome:
         if self._programs.relocate is None:
-            return Outcome(Result.SUPERSEDED)  # the settings have changed since
+            return Outcome(Result.SUPERSEDED)  # the hook has been removed from the settings meanwhile
         facts: dict[str, Fact] = {
             "vms": [
                 {"name": row.vm.name, "uuid": row.vm.uuid, "memory_mib": row.vm.memory_kib // 1024, "node": row.node}
@@ -131,7 +132,7 @@ class Service:
         return await self._outcome("RelocateVms", self._programs.relocate, "relocate", facts)
 
     async def _of_database(self, action: str, verb: str, **facts: str) -> Outcome:
-        """Run the hook that controls the service's PostgreSQL server; done if there is none."""
+        """Run the hook that controls the service's PostgreSQL server. Returns DONE at once if no database is configured."""
         if not self._database:
             return Outcome(Result.DONE)
         hook = self._database["database_hook"]
@@ -157,7 +158,7 @@ class Service:
         return Outcome(Result.DONE) if code == 0 else Outcome(Result.FAILED, _ended(hook, "kill", code, last))
 
     async def _kill(self, reason: str) -> Outcome:
-        """Kill the marked processes, then those that only the hook knows (a unit), then marked processes that are new."""
+        """Kill the marked processes, run the hook's `kill` for unmarked processes (a unit), then kill new marked processes."""
         hook = self._programs.hook
         await asyncio.to_thread(self._kill_marked)
         try:
@@ -179,13 +180,13 @@ class Service:
         return belongings.kill(self._mark[belongings.MARK], KILL_S / 2) if self._mark else ()
 
     async def running(self) -> bool:
-        """Whether the service runs here, or its database is a primary. Raises EffectError if a hook does not say."""
+        """Whether the service runs here, or its database is a primary. Raises EffectError if a hook gives no status."""
         if await self._runs(self._programs.hook, {}, STATUS_S):
             return True
         return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
 
     async def _runs(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
-        """Ask a hook for its `status`: 0 running, 3 not, as in LSB. Raises EffectError otherwise."""
+        """Return whether the hook's `status` exits with 0 (running) or 3 (stopped), as in LSB. Raises EffectError otherwise."""
         try:
             async with asyncio.timeout(within_s):
                 code, last = await self._run("status", hook, "status", facts, self._mark)

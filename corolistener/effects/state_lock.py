@@ -1,4 +1,4 @@
-"""Gives a state directory to one daemon. Two daemons would overwrite each other's ledger."""
+"""Locks the state directory for one daemon. Two daemons would overwrite each other's ledger."""
 
 import contextlib
 import fcntl
@@ -11,7 +11,8 @@ from corolistener.effects import files
 from corolistener.errors import EffectError
 
 TRIES, AGAIN_S = 20, 0.05
-"""The lock of a killed daemon can last for a moment, in a child process that has not started its program yet."""
+"""Number and interval of attempts to get the lock. A child of a killed daemon can hold the lock briefly,
+until it calls exec."""
 
 
 @contextlib.contextmanager

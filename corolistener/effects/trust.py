@@ -1,4 +1,4 @@
-"""Checks whether only root, or the user that runs this program, can change what is at a path.
+"""Checks whether only root, or the user that runs this program, can change a file or directory.
 
 The daemon reads settings and runs hooks and agents as root, so a user who can change or replace one of them can become root. A
 path is trusted if every part of it is trusted: each directory from / on, each symbolic link, the file.
@@ -100,7 +100,7 @@ def _walk(path: str) -> str | None:
 
 
 def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
-    """The objection to one component; `around` is the directory that contains it.
+    """Return why one path component is not trusted, or None. `around` is the directory that contains it.
 
     In a sticky directory that others may write, such as /tmp, other users can rename only their own files. But they may create
     a hard link there to a file of root's that was never meant to be used in that place.

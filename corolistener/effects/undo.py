@@ -1,4 +1,4 @@
-"""Restores files that a command has replaced, if it fails before its end. Blocks."""
+"""Restores the files that a command has replaced, if the command fails. Blocks."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -11,8 +11,11 @@ MOST = 1 << 20
 
 
 def restorer(path: Path) -> Callable[[], None]:
-    """Remember a file, or that there is none. The result restores it, and removes copies with names that begin with its name
-    (NAME.old, NAME.1) and directories on its path, if they are new. Both raise EffectError."""
+    """Save the current state of a file, which may be missing, and return a function that restores this state.
+
+    That function also removes new copies of the file (NAME.old, NAME.1) and new empty parent directories.
+    Both functions raise EffectError.
+    """
     try:
         before = files.read(path, MOST)
     except FileNotFoundError:

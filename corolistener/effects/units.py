@@ -18,7 +18,7 @@ ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
 LEAVE_S = 400.0
-"""The same for a stop that moves VMs off: longer than TimeoutStopSec= of the daemon's unit."""
+"""Timeout of systemctl for a stop that moves VMs off: longer than TimeoutStopSec= of the daemon's unit."""
 
 
 def systemd() -> bool:
@@ -27,8 +27,8 @@ def systemd() -> bool:
 
 
 def install(wanted: Mapping[Path, Path]) -> list[str]:
-    """Copy files to their places (place -> source). A place that has a file keeps it. Returns one line for each place where
-    something was done or differs. Raises EffectError."""
+    """Copy files; `wanted` maps each destination to its source. Existing files are kept. Returns one message for each file that
+    was written or that differs from its source. Raises EffectError."""
     told = []
     for place, source in wanted.items():
         try:
@@ -45,7 +45,7 @@ def install(wanted: Mapping[Path, Path]) -> list[str]:
 
 
 def disable(unit: str) -> bool:
-    """Keep a unit from starting at the next boot. It is not stopped. Returns False if it did not start at boot."""
+    """Disable a unit without stopping it. Returns False if it was not enabled."""
     if _run("is-enabled", unit).returncode:
         return False
     _must("disable", unit)
@@ -53,13 +53,13 @@ def disable(unit: str) -> bool:
 
 
 def restart_running(*units: str) -> None:
-    """Restart those of the units that exist and run."""
+    """Restart each of the units if it exists and is running."""
     for unit in units:
         _run("try-restart", unit)
 
 
 def add_socket(service: str, socket: str) -> None:
-    """Enable another socket of a service, and restart the service with it. Raises EffectError; then it is removed again."""
+    """Enable an additional socket of a service, and restart the service. On failure, undoes this and raises EffectError."""
     # A socket does not start while its service runs, and any client starts a stopped service. So one job must start both.
     _must("enable", "--no-reload", socket)
     try:
@@ -77,7 +77,7 @@ def remove_socket(service: str, socket: str) -> None:
 
 
 class Before(NamedTuple):
-    """The units that started at boot and that ran, before a command changed that."""
+    """The units that were enabled and the units that were active before a command changed them."""
 
     enabled: frozenset[str]
     active: frozenset[str]
@@ -90,7 +90,7 @@ def observe(which: Sequence[str] = UNITS) -> Before:
 
 
 def withdraw(before: Before, which: Sequence[str] = UNITS) -> None:
-    """Stop the units, and disable those that did not start at boot. Raises EffectError. After that, files can be restored."""
+    """Stop the units, and disable each that was not enabled before. Raises EffectError. After that, files can be restored."""
     _run("stop", *reversed(which))
     for unit in set(which) - before.enabled:
         _run("disable", unit)

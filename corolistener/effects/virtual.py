@@ -1,4 +1,4 @@
-"""Detects what may stop a watchdog together with its machine: a software watchdog, or a virtual machine.
+"""Detects setups in which a watchdog may stop together with its machine: a software watchdog, or a virtual machine.
 
 A software watchdog is a timer of the kernel: it does not fire if the kernel hangs. A suspended virtual machine stops with all
 its devices. Later it continues as if no time had passed, and its VMs run again under an expired lease.
@@ -25,7 +25,8 @@ VENDORS = (
 
 
 def weakness(identity: str) -> str:
-    """Why this node's clock and watchdog are no proof by themselves, or ''. `identity` is the watchdog's, '' without one."""
+    """Return why this node's clock and watchdog are not a sufficient proof, or ''. `identity` is the name of the watchdog, or
+    '' if the node has no watchdog."""
     if any(word in identity.lower() for word in SOFTWARE):
         return f"{identity} is a software watchdog: it stands still when the kernel hangs"
     return "this node is a virtual machine: its clock and its watchdog stand still when it is suspended" if virtual() else ""

@@ -99,8 +99,8 @@ class Watchdog:
     async def open(self) -> int:
         """Arm the watchdog, or take over an armed one. Returns the timeout in ms that was read back, 0 without a watchdog.
 
-        One that was left armed is taken over in every mode: the other nodes rely on it, and only DisarmWatchdog may end that.
-        Raises EffectError if a watchdog is required and there is none.
+        An armed watchdog is taken over in every mode: the other nodes rely on it, and only DisarmWatchdog may stop it. Raises
+        EffectError if a watchdog is required and there is none.
         """
         if self._mode is Mode.OFF and self._kept is None:
             self.found = (("mode", "off"),)
@@ -116,7 +116,7 @@ class Watchdog:
         return taken.timeout_ms
 
     async def close(self) -> None:
-        """Stop the thread. The device stays armed and its descriptor open, because closing the last one would feed it."""
+        """Stop the thread. The device stays armed and open, because closing its last descriptor would feed it."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def perform(self, action: FeedWatchdog | DisarmWatchdog) -> Outcome:

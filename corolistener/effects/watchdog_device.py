@@ -96,7 +96,7 @@ class DeviceFile:
         os.close(descriptor)
 
     def _look(self) -> None:
-        """Check what can be known without opening the device, because opening arms and feeds it."""
+        """Check that the path is a device and not yet armed. Does not open the device, because opening arms and feeds it."""
         found = os.stat(self._path)
         if not stat.S_ISCHR(found.st_mode):
             raise EffectError("take", f"{self._path} is no device")
@@ -108,7 +108,7 @@ class DeviceFile:
         self._descriptor = kept
         os.set_inheritable(kept, False)
         _, identity = self._support()
-        with contextlib.suppress(OSError):  # the driver knows no options: then the device is still armed
+        with contextlib.suppress(OSError):  # if the driver supports no options, the device is still armed
             self._set(WDIOS_ENABLECARD)
         return Taken(identity, self._timeout_ms(), True, not _nowayout(kept), kept)
 
@@ -121,7 +121,7 @@ class DeviceFile:
         if not options & WDIOF_KEEPALIVEPING:
             raise EffectError("take", f"{identity} cannot be fed (no WDIOF_KEEPALIVEPING)")
         if options & WDIOF_SETTIMEOUT:
-            with contextlib.suppress(OSError):  # outside its limits: the actual timeout is read back
+            with contextlib.suppress(OSError):  # the value may be out of range; the actual timeout is read back
                 # Whole seconds, rounded up, because a timeout shorter than a restart would be of no use.
                 fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
         return Taken(identity, self._timeout_ms(), False, not nowayout, descriptor)

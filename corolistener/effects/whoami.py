@@ -27,7 +27,7 @@ def own_addresses() -> Found:
 
 
 def devices_with(address: str) -> tuple[str, ...]:
-    """The names of the devices of this machine that have an IP address."""
+    """Return the names of the local devices that have this IP address."""
     wanted = ipaddress.ip_address(address)
     family = netifaces.InterfaceType.AF_INET if wanted.version == 4 else netifaces.InterfaceType.AF_INET6
     found = {name: netifaces.ifaddresses(name).get(family) or [] for name in netifaces.interfaces()}
@@ -37,11 +37,11 @@ def devices_with(address: str) -> tuple[str, ...]:
 
 
 def answered(address: str, within_s: float = ARP_S) -> bool:
-    """Whether another machine in this network has an IPv4 address: it answers the kernel's ARP request. False for IPv6."""
+    """Whether another machine in this network answers an ARP request for this address. Always False for IPv6."""
     if ipaddress.ip_address(address).version != 4:
         return False
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sending:
-        sending.sendto(b"", (address, DISCARD))  # the kernel must find the machine first
+        sending.sendto(b"", (address, DISCARD))  # sending makes the kernel issue an ARP request for the address
     end = time.monotonic() + within_s
     while not (found := _in_arp_table(address)) and time.monotonic() < end:
         time.sleep(0.05)

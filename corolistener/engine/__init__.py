@@ -1,1 +1,1 @@
-"""Makes one Core a running node: ports, lanes, pump, journal. This package uses neither asyncio nor a clock."""
+"""Runs one Core as a node: ports, lanes, pump, journal. This package uses neither asyncio nor a clock."""

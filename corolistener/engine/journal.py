@@ -137,7 +137,7 @@ def replay(segment: Segment) -> Iterator[tuple[Entry, tuple[Action, ...]]]:
     for entry in segment.entries:
         try:
             decided = tuple(core.step(entry.event, entry.now))
-        except Exception as error:  # noqa: BLE001 - the bug that somebody is looking for
+        except Exception as error:  # noqa: BLE001 - the replay must show any bug of the core
             yield entry, (Note(NoteCode.BROKEN, (("evidence", f"{type(error).__name__}: {error}"),)),)
             return
         yield entry, decided

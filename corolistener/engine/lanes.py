@@ -44,12 +44,12 @@ DEADLINES_MS: dict[Family, int] = {
     "corosync": 5_000,
 }
 MIGRATION_MS = COPY_MS = 3_600_000
-"""Timeouts of a migration and of a copy of the database: large ones take long. While a migration is in flight, the VM must not
-count as being here."""
+"""Timeouts of a migration and of a copy of the database: large VMs and databases take a long time. While a migration is in
+flight, the VM must not count as being here."""
 KILL_MS = 5_000
 """Timeout of a kill. It is short, because a kill that hangs must be retried soon."""
 MOST = 64
-"""Actions that may wait in one lane. If there are more, the effect does not work, and the newest action fails."""
+"""Maximum number of waiting actions in one lane. A full lane means that the effect is stuck, so a new action fails."""
 
 Ended = Callable[[Ticket, Outcome], None]
 
@@ -65,7 +65,7 @@ def yields(action: TicketedAction) -> bool:
 
 
 def lets_go(action: TicketedAction) -> bool:
-    """Return whether this action releases something: then it cancels the yielding actions of its lane, running or waiting."""
+    """Return whether this action releases something. It then cancels the running and waiting actions that yield (`yields`)."""
     return isinstance(
         action, KillService | DropAddress | ReleaseLock | StopService | SuspendVm | StopVm | DisarmWatchdog | Spare
     )
@@ -80,7 +80,7 @@ def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
 
 @dataclass(slots=True)
 class Lane:
-    """The order domain of one effect. `ended` is called with each outcome, by the methods of the lane or by the effect."""
+    """Runs the actions of one effect in order. The lane's methods or the effect call `ended` with each outcome."""
 
     effect: Effect
     deadline_ms: int
@@ -138,7 +138,7 @@ class Lane:
 
         try:
             cancel = self.effect.start(action, finish)
-        except Exception as error:  # noqa: BLE001 - the lane runner's contract: every ticket ends, whatever the port did
+        except Exception as error:  # noqa: BLE001 - every action must get an outcome, even if the effect raises
             finish(Outcome(Result.FAILED, f"{type(error).__name__}: {error}"))
             return
         if self.running is action:

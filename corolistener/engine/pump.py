@@ -49,12 +49,12 @@ NOBODY = Nobody()
 
 
 class Pump:
-    """One core, its lanes, its journal.
+    """Runs one core with its lanes and its journal.
 
     `broken`: the violation that ended all decisions, if any. Then everything is released, and the core only keeps VMs
     suspended. The driver must leave the group and report from time to time which nodes are in it (core/broken). `steps`: the
     number of events that the core has processed; the watchdog of the process depends on it. `run` and `post` raise no
-    exception. Any error inside them ends in surrender, because a loop that died silently would keep what it holds.
+    exception. Any error inside them leads to `give_up`, because a loop that died silently would keep its duties.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Pump:
         self.lanes: dict[str, Lane] = {}
 
     def post(self, event: Heard) -> None:
-        """Append an event to the queue. If MOST_EVENTS wait, `run` is not being called any more, so the node surrenders."""
+        """Append an event to the queue. If MOST_EVENTS events wait, `run` is no longer called, so the node becomes broken."""
         if len(self.events) < MOST_EVENTS:
             self.events.append(event)
         else:
@@ -93,7 +93,7 @@ class Pump:
             self._run(now)
         except InvariantViolation as violation:
             self.give_up(violation)
-        except Exception as error:  # noqa: BLE001 - what escapes from the pump ends in surrender, whatever it is
+        except Exception as error:  # noqa: BLE001 - after any exception in the pump, the node must release everything
             self.give_up(escaped("pump-runs", error))
         self._let_go(now)
 
@@ -111,7 +111,7 @@ class Pump:
             self._send(now)
 
     def pass_time(self, now: Instant) -> None:
-        """Call this when the instant that `deadline` returned has been reached."""
+        """Process timeouts. Call this at the time that `deadline` returned."""
         self.post(TimePassed())
         self.run(now)
 
@@ -125,7 +125,7 @@ class Pump:
 
     @property
     def idle(self) -> bool:
-        """No action is running, and nothing is waiting."""
+        """True if no action is running, and nothing is waiting."""
         return not self.events and not self.speech and all(lane.idle for lane in self.lanes.values())
 
     def _step(self, event: Event, now: Instant) -> None:
@@ -140,7 +140,7 @@ class Pump:
             self.steps += 1
         except InvariantViolation as violation:
             self.give_up(violation)
-        except Exception as error:  # noqa: BLE001 - a bug in the decision: nobody knows what it would do next
+        except Exception as error:  # noqa: BLE001 - after a bug in the core, its next decisions cannot be trusted
             self.journal.keep(self.core, now, event, [])
             self.give_up(escaped("step-returns", error))
         else:
@@ -155,7 +155,7 @@ class Pump:
                 self._dispatch(action, now)
 
     def give_up(self, violation: InvariantViolation) -> None:
-        """End all decisions. The next run releases everything; nothing else is left to do."""
+        """Mark the node as broken, so that it makes no more decisions. The next `run` releases everything."""
         if self.broken is not None:
             return
         self.broken = violation
@@ -165,7 +165,7 @@ class Pump:
         self.letting_go.insert(0, Note(NoteCode.BROKEN, fields))
 
     def _let_go(self, now: Instant) -> None:
-        """Dispatch the actions of the surrender one by one. If one fails, the others are still dispatched."""
+        """Dispatch the actions of `Core.surrender` one by one. If one fails, the others are still dispatched."""
         while self.letting_go:
             with contextlib.suppress(Exception):
                 self._dispatch(self.letting_go.pop(0), now)
@@ -192,7 +192,7 @@ class Pump:
         return self.lanes[name]
 
     def _say(self, message: Message, now: Instant) -> None:
-        """Queue a message for sending. If MOST_SENDING already wait, all of them are dropped and the core starts again."""
+        """Queue a message for sending. If MOST_SENDING messages wait, drop them and report `SendingLost` to the core."""
         if len(self.speech) >= MOST_SENDING:
             self.speech.forget()
             self.post(SendingLost())
@@ -200,7 +200,7 @@ class Pump:
         self._send(now)
 
     def _send(self, now: Instant) -> None:
-        """Send what waits. If the ring cannot take a frame now, the same frame is retried later, so nothing is lost."""
+        """Send the waiting frames. If the ring cannot take a frame now, that frame is retried later, so nothing is lost."""
         self.send_at = None
         while self.speech and (frame := self.speech.next(now)) is not None:
             if not self.ring.send(*frame):

@@ -1,13 +1,13 @@
-"""Sends and receives for one node: long messages in parts, few bytes in flight, heartbeats first.
+"""Sends and receives one node's messages. It splits long messages, limits the bytes in flight, and sends heartbeats first.
 
 corosync accepts messages of any length, but the messages of all other nodes wait behind a long one. If the MTU of a path has
 become smaller, a large packet does not arrive at all, and the whole ring waits for it. So each node has at most one small
 packet in flight. It sends the next frame when the previous one has been delivered back. Messages keep their order. Only
 heartbeats overtake, because they do not depend on earlier messages.
 
-A message counts only when all its parts have arrived. A daemon that joins has missed earlier parts. So whenever a daemon may
-have joined, all members discard incomplete messages and the senders start again. Then every member receives a message at the
-same place in the order. Protocol 1 has no parts: if a daemon in the group uses it, messages are sent whole.
+A message is delivered only when all its parts have arrived. A daemon that joins has missed earlier parts. So whenever a daemon
+may have joined, all members discard incomplete messages and the senders start again. Then every member receives a message at
+the same place in the order. Protocol 1 has no parts: if a daemon in the group uses it, messages are sent whole.
 """
 
 from collections import deque
@@ -29,11 +29,12 @@ COST = 180
 BULK_MOST = SHORT_MOST + COST
 """Maximum number of bytes that this node has in flight, without its heartbeat."""
 PACKET_MOST = BULK_MOST + 290
-"""The same with its heartbeat. In one encrypted packet, that fits a path MTU of 1000 bytes (measured limit: 830 bytes)."""
+"""Maximum number of bytes that this node has in flight, including its heartbeat. As one encrypted packet, they fit a path MTU
+of 1000 bytes (measured limit: 830 bytes)."""
 UNKNOWN_MS = 500
-"""How long a long message waits for a new daemon to send its first message, which shows whether it knows parts."""
+"""How long a long message waits for a new daemon's first message (ms), which shows whether that daemon supports parts."""
 TOLD_EVERY = 8
-"""The core gets one `Speaking` event per this number of parts."""
+"""The number of received parts for which the core gets one `Speaking` event."""
 ASK_AGAIN_MS = 20
 
 
@@ -50,7 +51,7 @@ Heard = Event | Piece
 
 
 def heard(sender: NodeId, data: bytes, pid: int = 0) -> Delivered | BadMessage | Piece:
-    """Decode what the ring delivered from this process of a node."""
+    """Decode the bytes that the ring delivered from process `pid` of node `sender`."""
     try:
         found = wire.decode(data, sender)
         return Piece(sender, found, pid) if isinstance(found, Part) else Delivered(sender, found, pid)
@@ -99,14 +100,14 @@ class Speech:
         self.unknown: dict[NodeId, Instant] = {}
         """Members that have sent nothing yet, and since when they are present."""
         self.partial: dict[tuple[NodeId, int], Parts] = {}
-        """By node and process, because another process of a node may send something between two parts of its daemon."""
+        """Incomplete messages by node and process: another process of a node may send between two parts from the daemon."""
         self.joined = False
         """This process is in the group."""
 
     # Sending
 
     def say(self, message: Message) -> None:
-        """Queue a message. Raises what wire.encode raises if the message cannot be encoded."""
+        """Queue a message. Raises the errors of wire.encode if the message cannot be encoded."""
         data = wire.encode(message)
         if isinstance(message, Heartbeat):
             self.beat = Frame(data, message)
@@ -118,17 +119,17 @@ class Speech:
         return len(self.waiting) + (self.long is not None) + (self.beat is not None)
 
     def forget(self) -> None:
-        """Drop all waiting messages. Frames in flight may never come back, so they do not count any more."""
+        """Drop all waiting messages. Stop tracking the frames in flight, because they may never be delivered back."""
         self.waiting.clear()
         self.on_their_way.clear()
         self.beat = self.long = None
 
     def next(self, now: Instant) -> Frame | None:
         """Return the frame to send now, or None. The same frame is returned until `sent` is called with it."""
-        if self.unknown:  # first: `looks_again` must not return an instant in the past
+        if self.unknown:  # do this first, because `looks_again` must not return an instant in the past
             self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
         if self.beat is not None:
-            # It waits only while an older heartbeat and another frame have not come back after a ring change.
+            # The heartbeat waits only while an older heartbeat and another frame have not come back after a ring change.
             return self._if_room(self.beat, PACKET_MOST)
         if self.long is None and self.waiting and not self._begin():
             return None
@@ -162,7 +163,7 @@ class Speech:
         self.long = Long(message, deque(frames), len(frames))
 
     def sent(self, frame: Frame) -> None:
-        """The ring has accepted this frame."""
+        """Record that the ring has accepted this frame."""
         self.on_their_way.append((len(frame.data) + COST, frame is self.beat))
         if frame is self.beat:
             self.beat = None
@@ -229,7 +230,7 @@ class Speech:
         if part.at == 0:
             heard = self.partial[sender, pid] = Parts(part.number)
         if heard is None or heard.number != part.number or part.at != len(heard.chunks):
-            return None  # a daemon joined after its first part: the sender starts again
+            return None  # a daemon joined after the message's first part: the sender starts again
         heard.chunks.append(part.data)
         if not part.last:
             return Speaking(sender, pid) if part.at % TOLD_EVERY == TOLD_EVERY - 1 else None

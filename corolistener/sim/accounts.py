@@ -55,8 +55,11 @@ def kept(world: "World", nodes: Collection[NodeId]) -> bool:
 
 
 def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
-    """Return whether every majority knows what is on these disks: a majority of the nodes in their newest ledger, and of these
-    with the nodelist of one disk or of the node `asked`. A stricter rule is wrong while the nodelist changes."""
+    """Return whether every majority knows the content of these disks.
+
+    The disks must be a majority of the nodes in their newest ledger. They must still be a majority if one nodelist is added to
+    these nodes: the list on one of the disks, or on the node `asked`. A stricter rule is wrong while the nodelist changes.
+    """
     if not disks:
         return False
     known = set(max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger.known)
@@ -67,14 +70,14 @@ def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
 
 @lru_cache(maxsize=512)
 def most(options: QuorumOptions, nodes: tuple[NodeId, ...], device: bool, every: frozenset[NodeId]) -> bool:
-    """Return whether these nodes, perhaps with the quorum device, have most votes of `every` node."""
+    """Return whether these nodes have a majority of the votes of `every`. `device`: the quorum device votes for them."""
     more = options.device
     return 2 * (_votes(options, every & set(nodes)) + more * device) > _votes(options, every) + more
 
 
 def in_most(world: "World", node: NodeId, every: frozenset[NodeId]) -> bool:
-    """Return whether this node is in a lasting ring with more than half of all votes. `every`: all voters. Nodes in its ledger
-    always count."""
+    """Return whether this node is in an unbroken ring with more than half of all votes. `every`: all voters. The nodes in this
+    node's ledger are always counted as voters."""
     corosync = world.totem.nodes.get(node)
     if corosync is None or not world.totem.lives(corosync.ring):
         return False
@@ -100,7 +103,7 @@ def _in_most(
 def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
     """Return a member that could take this lost VM and the VMs that must share its node; None if they fit nowhere.
 
-    Every row that is `on` counts at each of its holders. Other lost VMs count nowhere.
+    A row that is `on` uses capacity on each of its holders. Other lost VMs use no capacity.
     """
     rows = [each for each in ledger.placements.values() if each.on]
     unit = _unit(row, [each for each in rows if _lost(each, members)])
@@ -108,7 +111,7 @@ def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Pl
     there = [(each.vm, node) for each in rows if each.vm.name not in names for node in each.holders if node in members]
     groups = [group for vm in unit for group in vm.apart]
     if len(set(groups)) < len(groups):
-        return None  # two VMs that must share a node and must not
+        return None  # two VMs must be together and also apart
     able = (node for node in sorted(members) if node not in ledger.maintenance)
     return next((node for node in able if _takes(estate, node, unit, there)), None)
 

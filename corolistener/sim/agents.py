@@ -1,6 +1,7 @@
 """Virtual fence agents: programs that switch a machine off over a management network, which simulated cuts never reach.
 
-They never lie: if an agent returns DONE, the machine is off. They can fail, hang, or time out after they have succeeded.
+They never report a false success: if an agent returns DONE, the machine is off. They can fail, hang, or time out after they
+have succeeded.
 """
 
 from collections.abc import Callable

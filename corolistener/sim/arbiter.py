@@ -17,7 +17,7 @@ HANDOVER_MS = (800, 200, 3000)
 
 
 class Arbiter:
-    """The arbiter. `holder`: the ring with its vote. `works`: nodes reach it. `tell`: called for each node whose votes changed.
+    """The arbiter. `holder`: the ring that has its vote. `works`: it is reachable. `tell`: a callback for changed votes.
 
     The former holder is told that it lost the vote before another ring gets it. A broken ring delivers no more messages.
     """
@@ -35,7 +35,7 @@ class Arbiter:
         self.heap.after(self.chance.vary(*LOOK_MS), self.look)
 
     def look(self) -> None:
-        """Give the vote to a ring that is quorate with it, unless the holder is quorate with it, too."""
+        """Give the vote to a ring that the vote makes quorate, unless the vote already makes its present holder quorate."""
         if not self.works or self.heap.now < self._free_at:
             return
         rings = {id(each.ring): each.ring for each in self.totem.nodes.values() if self.totem.lives(each.ring)}
@@ -87,7 +87,7 @@ class Arbiter:
             self.tell(node)
 
     def _holder(self) -> "Ring | None":
-        """Return the ring that has the vote while any node may still be in it, because a broken ring may recover."""
+        """Return the ring that has the vote. A broken ring keeps the vote while any node is in it, because it may recover."""
         there = self.holder is not None and any(each.ring is self.holder for each in self.totem.nodes.values())
         return self.holder if there else None
 

@@ -8,11 +8,11 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 SETTLED_MS = 3000
-"""The time that a node has until all suspends are confirmed, in ms. The watchdog's timeout leaves room for it."""
+"""The time in ms within which all suspends on a node must be confirmed. The watchdog's timeout is long enough for this."""
 
 
 class BrokenChecker:
-    """`calm`: since when a broken daemon has been able to work while nothing executed on its node, as seen from the world."""
+    """Checks broken daemons. `calm`: since when such a daemon has been responsive while no VM executed on its node."""
 
     def __init__(self, world: "World") -> None:
         self.world = world

@@ -48,7 +48,7 @@ def _restart(world: "World", node: NodeId) -> None:
 
 
 def see(world: "World", node: NodeId) -> None:
-    """End other settings of this node: they match those of the other nodes again, and the daemon restarts."""
+    """Restore the common settings on this node and restart its daemon, if its settings differ."""
     estate = world.estate
     if estate is not None and (node in estate.blind or node in estate.other_settings):
         estate.blind.discard(node)
@@ -143,7 +143,7 @@ def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
 
 
 def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Send SIGTERM, and again after some ms: the second one means that there is no time."""
+    """Send SIGTERM, and again after some ms. The second signal means that the daemon must stop quickly."""
     world.ask_to_leave(node)
     world.heap.after(int(words[0]), partial(world.ask_to_leave, node))
     return partial(world.start_daemon, node)
@@ -163,7 +163,7 @@ def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | N
 
 
 def _all_stopped(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Shut down all hosts together: each daemon is asked to leave, 400 ms apart, in the order of `words`."""
+    """Shut down all nodes together: each daemon is asked to leave, 400 ms apart, in the order of `words`."""
     for number, word in enumerate(words):
         other = NodeId(int(word.removeprefix("n")))
         world.heap.after(number * 400, partial(world.ask_to_leave, other))
@@ -194,7 +194,7 @@ def _installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) -> list[Drawn]:
-    """Draw when each daemon is installed: one after the other, on nodes where VMs already run."""
+    """Choose random times at which the daemons are installed: one after the other, on nodes that already run VMs."""
     found: list[Drawn] = [(when, "not-installed", f"n{node}", (), None) for when, node in boots]
     for _, node in dice.sample(list(boots), len(boots)):
         now += dice.choice((500, 4000, 10_000))
@@ -203,8 +203,8 @@ def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) ->
 
 
 def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
-    """Draw kills soon after an installation. Often the node's disk hangs, and the node is cut off. The next process then does
-    not know what this one reported about its VMs."""
+    """Generate random kills of daemons soon after their installation. Often the node's disk hangs, and the node is cut off. The
+    next process then does not know what the killed process reported about its VMs."""
     more = list[Drawn]()
     for at, node in begun:
         if dice.random() < 0.5:
@@ -238,4 +238,4 @@ CARE_FAULTS: dict[str, Fault] = {
     "daemon-installed": Fault(_installed, 0),
     "capacity-unknown": Fault(_unmeasured, 1, (20, 500, 4000)),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""

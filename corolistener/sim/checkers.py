@@ -1,7 +1,7 @@
 """The safety rules that hold across nodes, checked after every event, and the state that a healed cluster must reach.
 
-The beliefs of a core are not checked while its daemon is dead, stopped or still catching up. What executes is always checked
-(service_checkers, vm_checkers).
+The state of a core is not checked while its daemon is dead, stopped or still catching up. The execution of the service and of
+VMs is always checked (service_checkers, vm_checkers).
 """
 
 from collections.abc import Sequence
@@ -30,7 +30,7 @@ COMING_BACK_MS = 7000
 """The time that a returning daemon needs to notice its absence and release its duties: restart_ms and time for stopping."""
 
 JUMP_MOST = 2000
-"""The most versions by which a file may rise at once. A run never uses more, even if a node was away."""
+"""The largest allowed increase of config_version in one step. No run needs more, even after a node was away."""
 
 
 class Violated(AssertionError):
@@ -45,9 +45,9 @@ class Checker:
         self.away: dict[NodeId, int] = {}
         self.back: dict[NodeId, int] = {}
         self.digests: dict[NodeId, tuple[object, dict[str, Any]]] = {}
-        """A digest of each node's agreed state, and the turn of the daemon to which it belongs."""
+        """For each node: its core and that core's counter `turns`, and a digest of the agreed state at that count."""
         self.agreeing: dict[NodeId, tuple[NodeId, object, object]] = {}
-        """The node with which each node last agreed, and the turns of both at that time."""
+        """Cache of comparisons: the peer with which each node last agreed, and the keys of both digests at that time."""
         self.leases = LeaseChecker(world)
         self.claims = ClaimChecker(world)
         self.restarts = RestartChecker(world)
@@ -122,8 +122,11 @@ class Checker:
                 acting[s.group.ring] = node
 
     def _facts_as_believed(self, able: dict[NodeId, State]) -> None:
-        """The core's beliefs about address and service match the machine. Skipped while an action is in flight, and for duties
-        taken over from a former process until they are looked at again: its actions may have ended since."""
+        """Check that the core's state of the address and the service matches the machine.
+
+        A duty is skipped while its action is in flight. A duty inherited from a former process is skipped until the daemon has
+        checked it again, because actions of that process may have ended in the meantime.
+        """
         for node, s in able.items():
             machine, duties = self.world.machines[node], s.duties
             if node in self.world.checker.back and self.world.heap.now - self.back[node] < COMING_BACK_MS:
@@ -133,8 +136,8 @@ class Checker:
                     raise Violated(f"node {node}: {duty.name.value} is {fact}, the core thinks {duty.had}")
 
     def _one_address(self, able: dict[NodeId, State]) -> None:
-        """In one view only one node has the address. A node without a right to it removes it, with pauses if another
-        program adds it again and again."""
+        """Check that only one node of a view has the address. A node that must not hold the address removes it, with a back-off
+        if another program adds it repeatedly."""
         holders: dict[object, NodeId] = {}
         for node, s in able.items():
             duty = s.duties.address
@@ -147,7 +150,7 @@ class Checker:
             holders[s.group.ring] = node
 
     def begins(self, machine: Machine, action: TicketedAction) -> None:
-        """Check an action when it begins, by what can be known at this time."""
+        """Check an action when it begins, using only the facts that are known at this time."""
         starts = self.services.before(machine.id) if isinstance(action, StartService) else None
         if (why := starts or self.services.swaps(machine.id, action)) is not None:
             raise Violated(why)
@@ -168,7 +171,7 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before}: the versions between are lost for ever")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
-        """Nodes at the same place of the message order agree on everything that only messages change."""
+        """Check that nodes at the same position in the message order agree on all state that only messages change."""
         seen: dict[object, NodeId] = {}
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:
@@ -231,7 +234,7 @@ def unsettled(world: "World", partly: bool = False) -> str | None:
 
 
 def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
-    """Return what is not done yet for nodes that are off for good, as operators have confirmed; None if nothing is left."""
+    """Return the work that remains for nodes that operators have confirmed as permanently off; None if all work is done."""
     states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
     if world.estate is None or not absent:
         return None

@@ -1,4 +1,4 @@
-"""Conditions that a fault may wait for. Each returns the node that it is about, or None if it does not hold.
+"""Conditions that a fault may wait for. Each returns the node concerned, or None if it does not hold.
 
 A message "on the wire" has been sent, but no node has received it yet, not even its sender.
 """
@@ -77,4 +77,4 @@ CONDITIONS: dict[str, Predicate] = {
     "stored-on-the-wire": _on_the_wire(Stored),
     "verdict-on-the-wire": _on_the_wire(Verdict),
 }
-"""The conditions by the words after `when` in stories and drawn runs."""
+"""Maps the name of each condition to its predicate. In stories and random runs, this name follows the word `when`."""

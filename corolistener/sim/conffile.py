@@ -19,20 +19,20 @@ PATH = Path("/etc/corosync/corosync.conf")
 
 @lru_cache(maxsize=512)
 def cluster_of(text: bytes) -> Cluster:
-    """Return the same as confchange/apply, but cached, because most nodes of a world have the same file."""
+    """Return the cached result of `apply.cluster_of`. The cache helps because most nodes of a world have the same file."""
     return apply.cluster_of(text, str(PATH))
 
 
 @lru_cache(maxsize=512)
 def read(text: bytes) -> FileRead:
-    """Return what corosync reads from this file."""
+    """Return the values that corosync reads from this file."""
     return file_read(text, str(PATH))
 
 
 @dataclass(slots=True)
 class Disk:
-    """corosync.conf and its kept versions, in memory. `full`: writes fail. `refused`: corosync would start with no
-    new file here."""
+    """corosync.conf and its kept versions, in memory. `full`: writes fail. `refused`: corosync on this node would refuse every
+    new file."""
 
     text: bytes
     old: dict[int, bytes] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""The requests of daemons to the virtual corosync (the lane `corosync`), and what they can learn about its links."""
+"""The requests of daemons to the virtual corosync (the lane `corosync`), and the surveys of its links."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -42,12 +42,12 @@ def start(world: "World", node: NodeId) -> None:
 
 
 def _matters(world: "World") -> bool:
-    """Return whether not all nodes hear each other, or a daemon has stopped its corosync for this reason."""
+    """Return whether some nodes cannot reach each other, or a daemon has stopped its corosync for this reason."""
     return bool(world.totem.deaf) or any(machine.out for machine in world.machines.values())
 
 
 def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-    """Make these pairs of nodes deaf to each other, and no others. From then on daemons may ask which nodes hear each other."""
+    """Block the traffic between exactly these pairs of nodes. From then on, daemons may survey the links."""
     idle = not _matters(world)
     world.totem.hush(pairs)
     if idle and world.totem.deaf:
@@ -55,7 +55,7 @@ def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
 
 
 def _survey(world: "World") -> None:
-    """Answer the daemons that want to know which nodes hear each other, every SURVEY_MS, while it matters."""
+    """Report the links to the daemons that survey them. Repeat every SURVEY_MS while `_matters` is true."""
     for node, daemon in sorted(world.daemons.items()):
         if daemon.responsive and daemon.pump.core.surveys_links:
             daemon.take(LinksSurveyed(_links(world, node)))
@@ -70,7 +70,7 @@ def _linked(world: "World", node: NodeId) -> tuple[NodeId, ...]:
 
 
 def _links(world: "World", me: NodeId) -> tuple[tuple[NodeId, tuple[NodeId, ...]], ...]:
-    """Return this node's links, and those of the daemons that answer it."""
+    """Return the links of this node, and the links of each node whose daemon answers this node."""
     answer = [node for node, daemon in world.daemons.items() if daemon.responsive and world.totem.hears(me, node)]
     links = {node: _linked(world, node) for node in {me, *answer}}
     if me not in world.totem.nodes:

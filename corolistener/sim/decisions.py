@@ -1,9 +1,9 @@
-"""Everything that the cores of a run decide, as text that survives a change of structure.
+"""Writes all decisions of the cores in a run as text that a refactoring does not change.
 
 `scripts/decisions` hashes this text. The hash must stay the same when classes, fields or modules get other names, and when
-fields move into a class of their own. So an action is written as its name and its plain values in order. Messages, changes
-and orders have numbers on the wire, which never change: the number stands for the name. A table of renames translates names
-of actions, and values of enums, to what they were before. Tickets are left out: they only name requests.
+fields move into a class of their own. So an action is written as its name and its plain values in order. Messages, changes and
+orders have numbers on the wire, which never change: the number stands for the name. A table of renames translates names of
+actions, and values of enums, to their former spelling. Tickets are left out: they only name requests.
 """
 
 import hashlib
@@ -26,11 +26,11 @@ NUMBERS: dict[type, str] = {
     **{kind: f"change {number}" for number, kind in ring.CHANGES.items()},
     **{kind: f"order {number}" for number, kind in ring.ORDERS.items()},
 }
-"""Types of which several may stand in one place, so that their values alone do not tell them apart."""
+"""The wire numbers of types that can appear in the same field. Their values alone would not distinguish these types."""
 NAMES = re.compile(r"\b\w+=|\b[A-Z]\w*(?=[(.])|line \d+")
 """Names of fields and classes in the text of a violation, and line numbers in the text of an exception."""
 VIOLATION_MOST = 120
-"""Characters of a violation that are compared: enough to see which checker found it, and where."""
+"""The number of characters of a violation that are compared. They are enough to identify the checker and the place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ def _places(kind: type) -> tuple[str, ...]:
 
 
 def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:
-    """The plain values in `value`, in order. Classes leave no trace, unless the wire has a number for them."""
+    """Yield the plain values in `value`, in order. A class appears in the output only if it has a wire number."""
     kind = type(value)
     if isinstance(value, Enum):
         yield renames.get(str(value.value), str(value.value))
@@ -76,7 +76,10 @@ def text(action: Action, renames: Mapping[str, str]) -> str:
 
 
 def play(plan: Plan, renames: Mapping[str, str], notes: bool = True, tell: Callable[[str], None] | None = None) -> Decided:
-    """Play a plan. `notes` False leaves out notes, whose words may change while no decision does. `tell` gets every line."""
+    """Play a plan, and return the hash of its decisions. The callback `tell` receives every hashed line.
+
+    If `notes` is False, log entries are left out, because their wording may change although no decision changes.
+    """
     played = Played(plan)
     world, sum_of_all = played.world, hashlib.sha256()
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def started_again(world: "World", estate: "Estate", node: NodeId, action: StartVm | ResumeVm) -> str | None:
-    """Return why this start is wrong: the VM's user shut it down here, this daemon was listening, and no user wanted it since.
+    """Return a violation if the user shut the VM down here while this daemon listened, and has not requested a start since.
 
     If the connection was lost before the event came, the daemon cannot know of the shutdown, and the start is allowed.
     """

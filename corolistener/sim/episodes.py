@@ -1,6 +1,6 @@
-"""Groups of faults that are drawn together, because single faults would rarely hit the same node in the right order.
+"""Groups of faults that are generated together, because single faults would rarely hit the same node in the right order.
 
-The details are drawn like those of any other fault. A run may have several groups, and its other faults continue meanwhile.
+The details are random, as for any other fault. A run may have several groups, and its other faults continue meanwhile.
 """
 
 from collections.abc import Callable, Iterator
@@ -28,7 +28,7 @@ MET = (
 
 
 def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: frozenset[str]) -> list[Entry]:
-    """Draw some groups of faults between `begin` and `end`, or none. `barred`: faults that this cluster must not have."""
+    """Generate up to three random groups of faults between `begin` and `end`. `barred`: faults that must not occur."""
     found = list[Entry]()
     for _ in range(dice.choice((0, 1, 1, 2, 3))):
         found += dice.choice(EPISODES)(dice, nodes, begin + dice.choice((0, 1000, 5000, 15_000)))
@@ -36,7 +36,7 @@ def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: fr
 
 
 def _comes_and_goes(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """A node goes away, mostly until its VMs run elsewhere. It returns, receives VMs, and is lost again."""
+    """A node is lost, usually until its VMs run elsewhere. It returns, receives VMs, and is lost again."""
     node, away = dice.choice(nodes), dice.choice(LONG_MS)
     yield _hit(dice, nodes, now, dice.choice(AWAY), f"n{node}", away)
     now += away + dice.choice((4000, 8000, 12_000))
@@ -85,7 +85,7 @@ def _restarts(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
 
 
 def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """Some nodes miss many changes. Then a node goes back to an old ledger, and the others that know the changes lose power."""
+    """Some nodes miss many changes. Then one node's ledger is rolled back, and the other nodes with the changes lose power."""
     order = dice.sample(nodes, len(nodes))
     away, back, rest = order[: (len(nodes) - 1) // 2], order[-1], order[(len(nodes) - 1) // 2 : -1]
     for node in away:
@@ -101,7 +101,7 @@ def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator
 
 
 def _about_it(fault: str, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Faults of a VM hit the VM that is being migrated."""
+    """Return the fault's arguments, changed so that a VM fault affects the VM that is being migrated."""
     return (ITS, *words[1:]) if fault.startswith(("vm-crashes", "user-", "operator-moves")) else words
 
 

@@ -49,12 +49,12 @@ class Executions:
             self.twice.discard(vm)
 
     def overtaken(self, each: Interval, now: int) -> bool:
-        """Return whether a user started it so shortly before its move that its node cannot know. Then it is marked as rogue."""
+        """Mark the instance as rogue and return True if a user started it too shortly before its move for its node to know."""
         if each.by_hand and now <= each.since + NEWS_MS[2]:
             self.now[each.vm][each.node] = replace(each, rogue=True)
             return True
         return False
 
     def on(self, node: NodeId) -> list[Interval]:
-        """Return what executes on a node, by name."""
+        """Return the intervals of the VMs that execute on this node now, sorted by name."""
         return [self.now[name][node] for name in sorted(self.at.get(node, ()))]

@@ -13,12 +13,13 @@ if TYPE_CHECKING:
 Undo = Callable[[], None]
 Strike = Callable[["World", NodeId, Sequence[str]], Undo | None]
 Drawn = tuple[int, str, str, tuple[str, ...], int | None]
-"""Time in ms, fault, target, words, duration in ms."""
+"""A generated fault: (time in ms, name, target, arguments, duration in ms)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A kind of fault. `strike` returns the function that ends it. `words` draws its details. `lasts`: durations in ms."""
+    """A kind of fault. `strike` starts the fault and returns the function that ends it. `words` generates random arguments.
+    `lasts`: the possible durations in ms."""
 
     strike: Strike
     weight: int = 1

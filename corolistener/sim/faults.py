@@ -1,6 +1,6 @@
-"""All faults: what each fault does to a world, how it ends, and how its details are drawn.
+"""All faults: what each fault does to a world, how it ends, and how its random arguments are chosen.
 
-A drawn run is an explicit list of `Entry`. Playing the list uses only the world's own random numbers, so any part of the list
+A random run is an explicit list of `Entry`. Playing the list uses only the world's own random numbers, so any part of the list
 can be played again alone.
 """
 
@@ -39,8 +39,8 @@ LINE = re.compile(r"at (\d+)ms (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d
 class Entry:
     """One fault. `at`: its time in ms of the world. With a condition `when` it waits from then on until the condition holds.
 
-    `target`: `n2`, or `master|n2` (the master at that time, else n2), or `it` (the node that the condition names). `lasts`: ms;
-    None: for good.
+    `target`: `n2`, or `master|n2` (the master at that time, else n2), or `it` (the node that the condition names). `lasts`: the
+    duration in ms; None if the fault is permanent.
     """
 
     at: int
@@ -261,7 +261,7 @@ def _hand_edit(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _lease(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Reload this node's settings with a lease of this share of the usual one. That holds until its daemon restarts."""
+    """Set this node's lease to the given percentage of the usual lease, until its daemon restarts."""
     if node in world.daemons:
         timing = world.options.timing
         lease_ms = timing.lease_ms * int(words[0].removesuffix("%")) // 100
@@ -288,7 +288,7 @@ def _deaf_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _cut_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Half of all cuts isolate one node."""
+    """Choose the other nodes that are cut off together with the target. At least half of all cuts isolate one node."""
     return tuple(f"n{node}" for node in sorted(dice.sample(nodes, dice.choice((0, dice.randint(0, len(nodes) - 1))))))
 
 
@@ -318,12 +318,12 @@ FAULTS: dict[str, Fault] = {
     "garbage": Fault(_garbage, 1, (), lambda dice, nodes: (dice.randbytes(dice.randint(1, 40)).hex(),)),
     **MESSAGE_FAULTS,
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""
 
 FAULTS |= SERVICE_FAULTS
 LEDGER_FAULTS = {**START_FAULTS, **STORE_FAULTS, **TIME_FAULTS}
-"""Cold starts, ledger files that go back, and clocks that stop: drawn only with VMs."""
+"""Cold starts, rollbacks of ledger files, and stopped clocks. Only random runs with VMs use these faults."""
 MORE_FAULTS = {**CARE_FAULTS, **LEDGER_FAULTS, **PAUSE_FAULTS}
 ALL_FAULTS = {**FAULTS, **VM_FAULTS, **VOTES_FAULTS, **MORE_FAULTS, **IDENTITY_FAULTS, **PROCESS_FAULTS, **LIST_FAULTS}
 ALL_CONDITIONS = {**CONDITIONS, **VM_CONDITIONS}
-"""The conditions about VMs are drawn only in runs with VMs."""
+"""All conditions by name. Only random runs with VMs use the conditions about VMs."""

@@ -31,14 +31,14 @@ from corolistener.sim.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of,
 
 Tell = Callable[[Event], None]
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
-"""Returns the hypervisor of another node if it answers and the network reaches it; with True, returns it in any case."""
+"""Returns another node's hypervisor if it answers and is reachable. If the second argument is True, skips these checks."""
 
 
 class Hypervisor:
     """The hypervisor of one machine. `faults`: shared with the machine; `vm-start` hangs a start, `vm-start-fails` fails it.
 
-    `storages`: what this machine reaches. `hidden`: VMs that its settings exclude from adoption. `answers` False: libvirtd is
-    down, its VMs run on. `able_at`: since when it can act.
+    `storages`: the reachable storages. `hidden`: VMs that its settings exclude from adoption. `answers` False: libvirtd is
+    down, its VMs keep running. `able_at`: since when it can act.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class Hypervisor:
             self.jobs[name] = deque(kept)
 
     def _tell(self, say: Callable[[], Event | None]) -> None:
-        """Send an event to the listener, a little late and in order. `say` runs then, and returns None for a stale event."""
+        """Send an event to the listener, delayed and in order. `say` creates it at delivery, or returns None if it is stale."""
         life, listener = self.life, self.listener
         if listener is None:
             return
@@ -144,8 +144,8 @@ class Hypervisor:
             self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
 
     def _stopped(self, name: VmName) -> None:
-        """Report that we destroyed an instance. If the next one is already being started, the event may not show whose request
-        it was."""
+        """Report that the daemon destroyed an instance. If the next instance is already being started, the event may wrongly
+        name the user as the cause."""
 
         def said() -> Event:
             anew = any(isinstance(job.action, StartVm) and job.begun for job in self.jobs.get(name, ()))
@@ -172,7 +172,7 @@ class Hypervisor:
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
-            self.instances[action.name].ending = True  # labelled before the request: a daemon that dies in between sends none
+            self.instances[action.name].ending = True  # the label comes first: the daemon may die before the request
         jobs = self.jobs.setdefault(name_of(action), deque())
         busy = jobs and (jobs[0].begun or jobs[0].arrives)
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
@@ -215,7 +215,7 @@ class Hypervisor:
         self.heap.after(takes, lambda: self._end(name, job))
 
     def _make(self, name: VmName, job: Job) -> None:
-        """Show an instance that is being started before it has its label. Later the caller looks again by itself."""
+        """Make a starting instance visible before it has its label. The caller reads the state again later."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
@@ -234,12 +234,12 @@ class Hypervisor:
         self.jobs[name].remove(job)
         outcome = self.carry_out(job.action)
         if outcome.result is not Result.DONE:
-            self.changed(name)  # the caller looks again when the call returns
+            self.changed(name)  # the caller reads the state again when the call returns
         self._advance(name)
         job.answer(outcome)
 
     def go_on(self) -> None:
-        """Begin the waiting jobs after a fault or a standstill."""
+        """Begin the waiting jobs after a fault or a freeze of the machine has ended."""
         self.able_at = self.heap.now
         for name in sorted(self.jobs):
             self._advance(name)
@@ -447,7 +447,7 @@ class Hypervisor:
         def over() -> None:
             if instance is None or self.instances.get(name) is not instance:
                 return
-            if self.frozen:  # the dump goes on when the machine does
+            if self.frozen:  # the dump continues when the machine resumes
                 self.heap.after(1000, over)
             elif instance.pause is Pause.BUSY and instance.since == since and not instance.running:
                 self._run(instance, rogue=False, by_hand=True)
@@ -462,10 +462,10 @@ class Hypervisor:
             self._halt(instance)
             self._ended(name, by_user, late_ms)
 
-    # The hypervisor's own life
+    # Start and stop of the hypervisor
 
     def stop(self) -> None:
-        """libvirtd dies. A running job is finished or not, and its caller receives an error. VMs continue."""
+        """libvirtd dies. A running job may or may not finish, and its caller receives an error. VMs continue."""
         if not self.answers:
             return
         self.answers, self.life_at = False, self.heap.now

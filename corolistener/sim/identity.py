@@ -21,7 +21,7 @@ def barred(hypervisor: "Hypervisor", vm: Vm) -> str:
 
 
 def put_right(hypervisor: "Hypervisor") -> set[str]:
-    """End all faults of identity: nothing is hidden, and users shut down and undefine twins. Returns the twins' UUIDs."""
+    """End all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs."""
     ended = set()
     hypervisor.hidden.clear()
     for instance in list(hypervisor.instances.values()):

@@ -1,6 +1,6 @@
-"""A VM is its UUID: forbidden actions on instances, and instances that are rightly outside the cluster's care.
+"""Checks that VMs are identified by UUID. Finds forbidden actions on instances, and instances that may be unmanaged.
 
-The truth is what hypervisors have, and the newest ledger that any node has in memory or on disk.
+The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """
 
 from typing import TYPE_CHECKING
@@ -27,7 +27,10 @@ def instance_of(estate: "Estate", node: NodeId, image: VmName) -> Instance | Non
 
 
 def strange(estate: "Estate", node: NodeId, image: VmName) -> bool:
-    """Return whether an instance is rightly unmanaged: it has no ledger row because of its user, the settings or its name."""
+    """Return whether this instance has no ledger row for a valid reason.
+
+    Valid reasons: its user or the settings exclude it from management, it was renamed, or another VM has the same name.
+    """
     instance, ledger = instance_of(estate, node, image), estate.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
         return False
@@ -36,8 +39,11 @@ def strange(estate: "Estate", node: NodeId, image: VmName) -> bool:
 
 
 def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | None:
-    """Return why an action hits another VM than the ledger's. One case is allowed: a node without a lease, whose old disk does
-    not name the VM, suspends what may be in the cluster's care, and resumes it when it knows better."""
+    """Return a violation if the action affects a VM with the same name as a ledger row, but with another UUID.
+
+    One case is allowed. A node has no lease, and the stale ledger on its disk does not list the VM. This node suspends the
+    instance because it may be managed, and resumes it after learning that it is not.
+    """
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
     instance, ledger = estate.nodes[node].hypervisor.instances.get(action.name), estate.newest()
@@ -54,7 +60,7 @@ def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | Non
 
 
 def forgets(estate: "Estate", ledger: Ledger, rows: Rows) -> str | None:
-    """Return why a row must not be removed: its VM was neither let go, shut down by its user, nor renamed."""
+    """Return a violation if a row is removed although its VM was not made unmanaged, shut down by its user, or renamed."""
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
         row, users = ledger.placements.get(name), estate.users

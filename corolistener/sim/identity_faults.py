@@ -1,4 +1,4 @@
-"""Changes to the identity of VMs by users and administrators: VMs that are hidden, let go, renamed, undefined or duplicated.
+"""Faults in which users and administrators hide, rename, undefine or duplicate VMs, or make them unmanaged.
 
 A word `vN` names a VM, as in the other faults of VMs. `its` means a VM of the affected node.
 """
@@ -44,7 +44,7 @@ def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The user takes the VM out of the cluster's care by its metadata, where it runs, and later gives it back."""
+    """The user marks the running VM as unmanaged in its metadata, and later removes the mark."""
     if world.estate is None:
         return None
     name = _named(world, node, words[0])
@@ -81,7 +81,7 @@ def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def end_twin(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
-    """The user of the twin shuts it down and undefines it."""
+    """The user shuts down and undefines the twin: a second VM with the same name."""
     if (instance := hypervisor.instances.get(name)) is not None and instance.vm.uuid == uuid:
         hypervisor.end_by_hand(name)
     if hypervisor.defined.get(name) == uuid:

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
 
 class InstallChecker:
-    """`new`: daemons that started with a disk without a ledger. A VM that no ledger names and no daemon has reported cannot
-    have been adopted by any node. So no new daemon may suspend it before its first lease."""
+    """Checks newly installed daemons. `new`: daemons that started without a ledger on their disk. A VM that no ledger names and
+    no daemon has reported cannot have been adopted by any node. So no new daemon may suspend it before its first lease."""
 
     def __init__(self, world: "World") -> None:
         self.world = world

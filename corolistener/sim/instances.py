@@ -18,8 +18,9 @@ BULKY, BULK = "bulky-", TEXT_MOST
 @dataclass(slots=True, eq=False)
 class Instance:
     """An instance of a VM. `generation`: the label written on it, 0 without a label. `arriving`: it is receiving its memory.
-    `making`: it exists, and its label is about to be written. `pause`, `since`: why and since when it is suspended; `labelled`:
-    by its user, `noted`: by its node. `let_go`: its user took it out of the cluster's care."""
+    `making`: it exists, and its label is about to be written. `pause`, `since`: why and since when it is suspended. `labelled`:
+    it is marked as suspended by its user. `noted`: it is marked as suspended by its node. `let_go`: its user made it
+    unmanaged."""
 
     vm: Vm
     running: bool = False
@@ -44,7 +45,7 @@ class Instance:
 
 
 def image_of(vm: Vm) -> VmName:
-    """Return the identity of what executes: the first name of the VM with this UUID (`uuid_of`), also after a rename."""
+    """Return a stable identifier of the VM: the first name that it had (see `uuid_of`). A rename does not change it."""
     return VmName(vm.uuid.removeprefix(UUID)) if vm.uuid else vm.name
 
 
@@ -59,7 +60,7 @@ def definition(vm: Vm) -> bytes:
 
 
 def known_as(vm: Vm) -> Vm:
-    """Return the VM with the name of its definition."""
+    """Return a copy of the VM whose field `definition` is the hash of its definition text."""
     return replace(vm, definition=hashlib.sha256(definition(vm)).hexdigest()[:16])
 
 

@@ -13,7 +13,7 @@ WITHIN_MS = 120_000
 
 
 def many(vms: int, nodes: Sequence[NodeId]) -> tuple[Placed, ...]:
-    """Return this number of rows with texts like real ones. All definitions differ."""
+    """Return `vms` ledger rows with realistic names and storages. All definitions differ."""
     return tuple(
         Placed(
             Vm(

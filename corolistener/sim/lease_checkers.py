@@ -1,7 +1,7 @@
-"""The rule about leases on which all other rules rest (safety.md, "The argument", 1 and 2).
+"""Checks the lease rule, on which all other rules depend (safety.md, "The argument", 1 and 2).
 
-"No later quorate view without me is older than the heartbeat my lease runs from". So if a quorate view has existed without a
-node for the length of a lease, that node has no lease.
+A lease starts at a heartbeat, and a later quorate view without the node cannot be older than that heartbeat. So if a quorate
+view has existed without a node for the length of a lease, that node has no lease.
 """
 
 from typing import TYPE_CHECKING
@@ -17,7 +17,8 @@ SLACK_MS = 50
 
 
 class LeaseChecker:
-    """`without`: since when a quorate view without each node exists, and the length of the lease that it assumes for it."""
+    """Checks leases. `without`: for each node, since when a quorate view excludes it, and the lease length that this view
+    assumes for the node."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -36,7 +37,7 @@ class LeaseChecker:
         return None
 
     def _account(self, able: dict[NodeId, State]) -> None:
-        """A view counts only if nodes with more than half of all votes are in it and know it."""
+        """Update `without`. A view is used only if nodes with a majority of all votes are in it and know that they are."""
         seen = [s for s in able.values() if s.quorate and s.group.settled and s.me in s.group.peers]
         rings: dict[object, list[State]] = {}
         for s in seen:

@@ -9,12 +9,12 @@ if TYPE_CHECKING:
 
 
 def locked_at_farewell(world: "World", node: NodeId) -> str | None:
-    """Return which VM the others may start after this graceful leave while an instance here still has its image open."""
+    """Return a violation if other nodes may start a VM after this graceful leave while an instance here locks its image."""
     estate, corosync = world.estate, world.totem.nodes.get(node)
     if estate is None or corosync is None or len(corosync.group) < 2:
         return None
     if node in world.daemons and world.daemons[node].pump.core.state.group.ring != corosync.ring.id:
-        return None  # it does not know this ring yet: no member listens to it before its Hello
+        return None  # the daemon does not know this ring yet, and members ignore it until its Hello
     ledger = estate.newest()
     mine = world.daemons[node].pump.core.state.replica.ledger.placements if node in world.daemons else {}
     if ledger.panic is not None:

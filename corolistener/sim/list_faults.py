@@ -1,5 +1,6 @@
 """Changes of the nodelist while nodes run and manage VMs: an operator adds a machine and starts it, or removes a node that is
-off and adds it again later. Like real operators, it sends requests to any node that answers, and retries until they succeed."""
+off and adds it again later. Like a real operator, the simulated one sends requests to any node that answers, and retries until
+they succeed."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -106,8 +107,8 @@ LIST_FAULTS: dict[str, Fault] = {"node-joins": Fault(_joins), "node-removed": Fa
 
 
 def draw_lists(seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> tuple[tuple[NodeId, ...], list[Drawn]]:
-    """Draw, in a quarter of all runs, which nodes are listed later and when, and which are removed. Own random numbers keep the
-    other values of a seed unchanged."""
+    """Choose nodes that are added later or removed, and the times. This happens in a quarter of all runs. A separate random
+    generator keeps the other values of a seed unchanged."""
     dice = Random(f"lists of {seed}")
     if len(nodes) < 3 or dice.random() < 0.75:
         return (), []

@@ -1,4 +1,4 @@
-"""The local state of a node: its disk, its devices and its programs. Virtual, with the faults that real ones have."""
+"""The simulated local state of a node: its disk, its devices and its programs, with realistic faults."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -48,7 +48,7 @@ class Machine:
     booting: bool = False
     """The machine has power, and its daemon has not been started yet."""
     suspended: bool = False
-    """The clock has stood still: the node's own time measurements are wrong."""
+    """The machine's clock was stopped for a while, so the node's own time measurements are wrong."""
     went_back: int | None = None
     """The number of writes at the time when the ledger file was replaced by an older one."""
     address: bool = False
@@ -64,9 +64,9 @@ class Machine:
     read_only: bool = False
     reload_refused: bool = False
     frozen: bool = False
-    """The whole machine stands still: nothing executes."""
+    """The whole machine is frozen: nothing executes."""
     out: bool = False
-    """Its daemon has stopped corosync."""
+    """The daemon of this machine has stopped corosync."""
     barred: bool = False
     """The daemon cannot start."""
     status_lies: bool = False
@@ -94,7 +94,7 @@ class Machine:
         return tuple(why for why, wrong in found if wrong)
 
     def let_go(self) -> None:
-        """Release the master's duties, as the small program does when the daemon has ended for good."""
+        """Release the master's duties, as cli/let_go does when the daemon has ended permanently."""
         self.address = self.service = self.primary = False
         self.locks.clear()
         self.kills += 1

@@ -1,4 +1,4 @@
-"""A manager that relocates VMs itself (`[service] relocate`). It is as careless as a real one may be."""
+"""A manager that relocates VMs itself (`[service] relocate`). It makes the mistakes that a real manager may make."""
 
 from functools import partial
 from typing import TYPE_CHECKING
@@ -30,7 +30,7 @@ def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | N
 def _start(world: "World", at: NodeId, row: Placed, action: RelocateVms) -> None:
     daemon = world.daemons.get(at)
     if daemon is None or daemon.pump.core.state.replica.ledger.placements.get(row.vm.name) != row:
-        return  # as the shipped hook, it leaves a VM alone that an operator has stopped since
+        return  # like the shipped hook, skip a VM that an operator has stopped in the meantime
     for node in reversed(action.nodes):
         world.requests += 1
         daemon.take(OrderAsked(world.requests, StartOrder(row.vm.name, node.id), "manager"))

@@ -24,8 +24,8 @@ class Backup:
 @dataclass(slots=True)
 class Memory:
     """The ledger at the newest version that was written. `full`: writes fail. `heard`: the newest version that each other node
-    had announced at the last write. `doubt`: why the file is not the one written here last, if its marks show that. `backups`:
-    older contents, the newest last; none are made if `backed_up` is False."""
+    had announced at the last write. `doubt`: the reason to distrust the file, if its marks show that it was replaced.
+    `backups`: older contents, the newest last; none are made if `backed_up` is False."""
 
     version: Version = Version()
     ledger: Ledger = field(default_factory=Ledger)
@@ -34,7 +34,7 @@ class Memory:
     heard: dict[NodeId, Version] = field(default_factory=dict)
     doubt: str = ""
     was: Version = Version()
-    """The version that this disk had before the file went back, until the whole file is written again."""
+    """The version that this disk had before a rollback of the file. It is kept until the whole file is written again."""
     backups: deque[Backup] = field(default_factory=lambda: deque(maxlen=MOST))
     backed_up: bool = True
     writes: int = 0
@@ -54,7 +54,7 @@ class Memory:
         return Backup(self.version, self.ledger.rows(), dict(self.heard))
 
     def restore(self, backup: Backup, doubt: str) -> None:
-        """Replace the file. `doubt`: what its marks show about that; '' if they were replaced, too."""
+        """Replace the file by a backup. `doubt`: how its marks reveal the replacement; '' if the marks were replaced, too."""
         self.was = max(self.was, self.version)
         self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt
         self.ledger = Ledger()

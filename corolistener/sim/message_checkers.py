@@ -9,11 +9,11 @@ if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
 
 LATE_MS = 1000
-"""A healthy ring carries a heartbeat in a few ms. A daemon that catches up needs a moment."""
+"""The longest allowed delay of a heartbeat. A healthy ring needs a few ms, but a daemon with a backlog needs longer."""
 
 
 class MessageChecker:
-    """`well`: since when each node's ring and daemon have been healthy. Then its heartbeats must come back to it."""
+    """Checks that a healthy node receives its own heartbeats. `well`: since when its ring and daemon have been healthy."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -35,7 +35,7 @@ class MessageChecker:
         return None
 
     def _well(self, node: NodeId, daemon: "Daemon") -> bool:
-        """Return whether only messages of nodes could keep a heartbeat from coming back, if the ring is whole."""
+        """Return whether the daemon is healthy, so that in an intact ring only other messages could delay its heartbeat."""
         joined = daemon.connected and self.world.totem.nodes[node].joined
         # A broken daemon sends no more heartbeats: sim/broken_checkers checks it.
         return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 FOUND_MS = 30_000
-"""The time until corosync finds out how much a path carries, in ms. Packets that are too large are lost until then."""
+"""The time until corosync discovers the MTU of a path, in ms. Packets that are too large are lost until then."""
 
 
 def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
@@ -26,7 +26,7 @@ def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _stalls(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """The ring of this node carries nothing, but does not break."""
+    """The ring of this node delivers no messages, but does not break."""
     if node not in world.totem.nodes:
         return lambda: None
     ring = world.totem.nodes[node].ring
@@ -58,4 +58,4 @@ MESSAGE_FAULTS: dict[str, Fault] = {
     "ring-stalls": Fault(_stalls, 1, (1000, 4000, 8000)),
     "long-push": Fault(_long, 2, (), lambda dice, nodes: (str(dice.choice((3000, 5000, 30_000))),)),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 WINDOW_MS, RESUMES_MOST = 20_000, 9
-"""A back-off that begins with 250 ms and doubles allows 7 resumes. 2 more are allowed for leases that are lost meanwhile."""
+"""The limit of resumes in a time window. A back-off that begins with 250 ms and doubles allows 7 resumes. 2 more are allowed
+because leases may be lost meanwhile."""
 BUSY_MS = NEWS_MS[2] + 200
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 FIRST_PID = 90_000
 SAYS_MS = 300
 REMEMBERED = 60
-"""The process repeats one of this number of newest messages in the ring."""
+"""The number of recent messages of the ring from which the second process picks one to repeat."""
 STARTS_MS = 200
 
 
@@ -45,7 +45,7 @@ def _second_process(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _late_leave(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """The daemon is killed and started again, and corosync reports its end only after that."""
+    """The daemon is killed and restarted. corosync reports the end of the old process only after the restart."""
     if node in world.daemons and world.daemons[node].connected:
         world.totem.late[node] = int(words[0])
         world.daemon_ends(node, Departure.PROCDOWN)
@@ -56,12 +56,12 @@ PROCESS_FAULTS: dict[str, Fault] = {
     "second-process": Fault(_second_process, 2, (2000, 8000, 20_000)),
     "late-leave": Fault(_late_leave, 1, (), lambda dice, nodes: (str(dice.choice((260, 400, 1500))),)),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""
 
 
 def other_processes(seed: int, nodes: Sequence[NodeId], now: int, ends: int, excluded: bool) -> list[Drawn]:
-    """Draw some of these faults, in half of all runs. `excluded`: no daemon may be killed. Own random numbers keep the other
-    values of a seed unchanged."""
+    """Generate some of these faults in half of all runs. `excluded`: no daemon may be killed. A separate random generator keeps
+    the other values of a seed unchanged."""
     dice = Random(f"processes {seed}")
     found = []
     for _ in range(dice.choice((0, 0, 0, 1, 2, 4))):

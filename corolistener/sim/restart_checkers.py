@@ -1,7 +1,7 @@
 """A restart of a daemon changes nothing for other nodes, VMs and services (safety.md, rule 22).
 
-A restart is checked only if everything around it was at rest and stays so: the ring stays the same and quorate, the daemons of
-its other members continue, and the next process starts within `restart_ms`. All of that is read from the world, not from cores.
+A restart is checked only if the cluster was stable and stays stable: the ring stays the same and quorate, the daemons of its
+other members continue, and the next process starts within `restart_ms`. All of that is read from the world, not from cores.
 """
 
 from dataclasses import dataclass
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 WATCHED_MS = 15_000
 EARLY_MS = 500
-"""The next process must be in the group, not only started, this long before `restart_ms` have passed."""
+"""A margin in ms: the next process must start this long before `restart_ms` ends, because it must also join the group."""
 NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
-"""Reasons for releasing something that only the restart can have caused here."""
+"""Reasons for a suspend or a stop that, in a stable cluster, only the restart can have caused."""
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class Restart:
 
 
 class Rest(NamedTuple):
-    """The conditions from which a restart would begin. `daemons`: those of the whole ring."""
+    """The state of a stable cluster before a restart. `daemons`: the daemons of all nodes in the ring."""
 
     ring: "Ring"
     daemons: "dict[NodeId, Daemon]"
@@ -55,7 +55,7 @@ class Rest(NamedTuple):
 
 
 class RestartChecker:
-    """`rested`: the nodes whose daemon was at rest at the last check."""
+    """Checks restarts of daemons. `rested`: the nodes whose daemon was in a stable state at the last check."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -81,16 +81,16 @@ class RestartChecker:
         if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
             return False
         if each.ring.limit is not None or each.ring.held:
-            return False  # the ring carries nothing
+            return False  # the ring delivers no messages
         others = each.others.items()
         if any(world.daemons.get(node) is not was or was.paused or was.asked or was.poisoned for node, was in others):
             return False
         if each.next is None and world.machines[node].barred:
-            return False  # the daemon cannot start, and the small program may have released its duties
+            return False  # the daemon cannot start, and cli/let_go may have released its duties
         if any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes):
             return False  # a new process checks at once whether it can serve
         if world.machines[node].status_lies:
-            return False  # it asks once whether the service runs, and stops a service that the hook reports as broken
+            return False  # a new process checks the service once, and stops it if the hook reports it as broken
         if each.next is None and daemon is not None and past < world.options.timing.restart_ms - EARLY_MS:
             each.next = daemon
         if each.next is None:
@@ -119,7 +119,7 @@ class RestartChecker:
         return whole and clear and calm and not any(peer.disallowed or peer.unable for peer in group.peers.values())
 
     def _acted(self) -> str | None:
-        """Return what the next process suspended or stopped without any other cause."""
+        """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
         told, self.heard = self.world.told[self.heard :], len(self.world.told)
         for _, node, what in told:
             watched = self.watched.get(node)

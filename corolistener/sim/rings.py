@@ -1,4 +1,4 @@
-"""The message order of one ring: what nodes have sent in it, and how far each node has received it."""
+"""The message order of one ring: the messages that nodes have sent, and how many of them each node has received."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -26,7 +26,7 @@ def group_news(
 
 @lru_cache(maxsize=256)
 def decoded(data: bytes, sender: NodeId) -> Message | Part:
-    """Decode a long message, once for all receivers: the result is frozen."""
+    """Decode a long message, once for all receivers. They can share the result, because it is immutable."""
     return wire.decode(data, sender)
 
 
@@ -39,11 +39,11 @@ class Item:
     reason: Departure | None = None
     life: int = 0
     pid: int = 0
-    """The process of the node."""
+    """The id of the process on that node."""
     decoded: Delivered | BadMessage | Piece | None = None
 
     def read(self) -> Delivered | BadMessage | Piece:
-        """Decode the message, once for all receivers: the result is frozen."""
+        """Decode the message, once for all receivers. They can share the result, because it is immutable."""
         assert self.data is not None
         if self.decoded is None:
             self.decoded = heard(self.node, self.data, self.pid)
@@ -52,8 +52,8 @@ class Item:
 
 @dataclass(slots=True, eq=False)
 class Ring:
-    """One ring and its order. `done`: how far each node has received it. `limit`: how far it still can since the ring broke.
-    `votes`: the votequorums of its nodes."""
+    """One ring and its ordered items. `done`: the number of items that each node has received. `limit`: the position up to
+    which each node can still receive items after the ring broke. `votes`: the votequorum state of each node."""
 
     id: RingId
     nodes: tuple[NodeId, ...]

@@ -97,7 +97,7 @@ def told(story: Story) -> str:
 
 
 class Teller(VmVerbs, FaultVerbs):
-    """Runs commands; `play` returns what the nodes noted and did. `path` names the story in errors."""
+    """Runs commands; `play` returns the log entries and actions of the nodes. `path` names the story in errors."""
 
     def __init__(self, path: str = "story") -> None:
         self.path = path
@@ -192,7 +192,7 @@ class Teller(VmVerbs, FaultVerbs):
             self.w.power_on(node)
 
     def do_settle(self) -> None:
-        """Wait until all nodes that are up and together have settled."""
+        """Wait until all nodes that are in the quorate ring have settled."""
         why: str | None = ""
         self.w.pass_time(1000)
         for _ in range(SETTLE_MS // 100):
@@ -207,7 +207,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.pass_time(_ms(duration))
 
     def do_power_at(self, duration: str, name: str) -> None:
-        """Give the node power at this time of the world."""
+        """Switch the node on at this simulated time."""
         node = self._node(name)
         self.w.heap.at(_ms(duration), lambda: self.w.power_on(node))
 
@@ -216,7 +216,7 @@ class Teller(VmVerbs, FaultVerbs):
         faults.inject(self.w, faults.entry(" ".join(["at", *words])))
 
     def do_until(self, duration: str) -> None:
-        """Let time pass until this time of the world."""
+        """Run the world until this simulated time."""
         self.w.heap.run(_ms(duration))
 
     def do_heal_everything(self, *absent: str) -> None:
@@ -257,7 +257,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.freeze(self._node(name), False)
 
     def do_corosync_hang(self, name: str) -> None:
-        """Stop corosync, but not the machine."""
+        """Make corosync hang while the machine keeps running."""
         self.w.totem.freeze(self._node(name), True)
 
     def do_corosync_works(self, name: str) -> None:
@@ -324,7 +324,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.machines[self._node(name)].reload_refused = state == "refused"
 
     def do_say(self, name: str, *words: str) -> None:
-        """Send bytes to the group that are no message."""
+        """Send bytes to the group that are not a valid message."""
         self.w.totem.say(self._node(name), " ".join(words).encode())
 
     def do_hand_edit(self, name: str, version: str = "+0") -> None:

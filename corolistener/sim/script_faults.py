@@ -8,7 +8,7 @@ from corolistener.sim.world import World
 
 
 class FaultVerbs:
-    """The part of the story teller (sim/script) that handles faults."""
+    """The commands of `Teller` (sim/script) that concern faults."""
 
     @property
     def w(self) -> World:
@@ -45,7 +45,7 @@ class FaultVerbs:
                 self.w.start_daemon(node)
 
     def do_levels(self) -> None:
-        """Show the protocol level that each daemon uses, and which nodes hold it back."""
+        """Show the protocol level that each daemon uses, and the nodes that prevent a higher level."""
         for node, daemon in sorted(self.w.daemons.items()):
             status = daemon.pump.core.status(Instant(self.w.heap.now))
             held_back = "".join(f" n{each}" for each in status.held_back_by)

@@ -97,9 +97,9 @@ class VmVerbs:
         self.world.take_in(read_options(words))
 
     def do_vm(self, verb: str, *words: str) -> None:
-        """Do what users do: `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`,
-        or `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`. `vanish`: destroyed, but a list shows that 1 s before
-        the event."""
+        """Run a user's command: `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G]
+        [nodes=n1,n2]`, or `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`. `vanish`: the VM is destroyed, and the
+        hypervisor's list shows that 1 s before the event arrives."""
         options = [word for word in words if "=" in word]
         plain = [word for word in words if "=" not in word]
         at = plain.index("on") if "on" in plain else len(plain)
@@ -152,12 +152,12 @@ class VmVerbs:
         storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
 
     def do_lacks(self, name: str, *needs: str) -> None:
-        """Set what a node does not have, of what definitions need: `lacks n1 bridge:vmbr1`, or nothing: `lacks n1`."""
+        """Set the resources that VMs need and this node lacks: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
         self.estate.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
         self.estate.measure(_node(name))
 
     def do_memory(self, name: str, state: str) -> None:
-        """Fill the disk with the ledger, or free it: `memory n1 full|room`."""
+        """Fill or free the disk that stores the ledger: `memory n1 full|room`."""
         assert self.world is not None
         self.world.machines[_node(name)].memory.full = state == "full"
 
@@ -194,7 +194,7 @@ class VmVerbs:
         back()
 
     def do_identity(self, fault: str, name: str, *words: str) -> None:
-        """Change the identity of a VM for good: `identity vm-hidden n3 VM` and so on (sim/identity_faults)."""
+        """Change the identity of a VM permanently: `identity vm-hidden n3 VM` and so on (sim/identity_faults)."""
         assert self.world is not None
         IDENTITY_FAULTS[fault].strike(self.world, _node(name), words)
 
@@ -202,7 +202,7 @@ class VmVerbs:
         self.estate.alarm(_node(name), calm=False, reason=" ".join(reason))
 
     def do_recover(self, name: str, *words: str) -> None:
-        """`recover n1`: end a panic. `recover n1 ledger`: open the ledger with the data that is there."""
+        """`recover n1`: end a panic. `recover n1 ledger`: open the ledger with the available data."""
         if words == ("ledger",):
             self.estate.open_ledger(_node(name))
         else:

@@ -1,8 +1,8 @@
-"""One seed is a whole run: it draws a cluster, its timing and a list of faults. Then all faults end, and the cluster must
-settle.
+"""Generates a whole random run from one seed: a cluster, its timing and a list of faults. Then all faults end, and the cluster
+must settle.
 
-All drawing ends before the run begins, and the world has its own random numbers. So a run with fewer faults is the same run
-without them. `shrink` depends on that.
+The plan is complete before the run begins, and the world has its own random numbers. So removing faults from a plan changes
+nothing else in it. `shrink` depends on that.
 """
 
 from collections.abc import Mapping, Sequence
@@ -36,7 +36,7 @@ LONGER = 0.25
 """With VMs this share of faults lasts five times as long, because the deadlines for lost nodes are longer than others."""
 PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
 PACES = (1, 1, 4, 12, 12)
-"""With VMs some runs have longer pauses between faults, so that long operations can finish."""
+"""Factors for the pauses between faults in runs with VMs. Longer pauses let long operations finish."""
 SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
 """The share of all kinds of faults that a run has (swarm testing). A run with few kinds has each of them often and undisturbed.
 Some errors need the same kind three times in a row, which hardly happens among seventy kinds."""
@@ -48,15 +48,15 @@ CONDITIONAL = 0.25
 INSTALLED = 0.1
 """The share of clusters that are installed while their VMs already run."""
 GOES_BACK = "store-goes-back"
-"""One lost disk may leave no majority of disks if other nodes stay off, are new, are removed, or have few votes. Then the
-ledger rightly waits for an operator."""
+"""The fault that rolls a ledger file back. It is not combined with nodes that stay off, are new, are removed, or have few
+votes. In such runs one lost disk may leave no majority of disks, and the ledger correctly waits for an operator."""
 IDENTITIES = 0.35
 """The share of runs in which users and administrators change the identity of VMs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A drawn run. `weights`: the weights by which its faults were drawn. `boots`: when each node gets power, in ms."""
+    """A generated run. `weights`: the relative probabilities of its faults. `boots`: when each node gets power, in ms."""
 
     seed: int
     options: Options
@@ -69,14 +69,14 @@ class Plan:
     ends: int
     """When all faults end, in ms."""
     vms: tuple[str, ...] = ()
-    """The words of the command `vms`; empty without VMs."""
+    """The arguments of the command `vms`; empty without VMs."""
     absent: tuple[NodeId, ...] = ()
-    """Nodes that are off for good in the end: their VMs must run elsewhere."""
+    """Nodes that stay off at the end of the run. Their VMs must run elsewhere."""
     later: tuple[NodeId, ...] = ()
     """Nodes that the file does not list at first."""
 
     def head(self) -> list[str]:
-        """Return the drawn values except the faults, as lines."""
+        """Return lines of text that describe the plan without its faults."""
         return [
             f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then all heals",
             *self._world(),
@@ -116,7 +116,7 @@ class Plan:
 
 
 def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = FAULTS_MS, vms: int = 0) -> Plan:
-    """Draw a whole run from one number. `nodes`: the fewest and the most nodes, 2 to 9 each. `vms`: the most VMs."""
+    """Generate a run from a seed. `nodes`: the range of the number of nodes, within 2 to 9. `vms`: the maximum of VMs."""
     dice = Random(seed)
     count = dice.randint(*nodes)
     options = Options(
@@ -145,7 +145,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         absent, pace = drawn.absent, dice.choice(PACES)
         entries += episodes(dice, names, now, ends, drawn.excluded)
         options.vms = read_options(words)
-        options.serving = Serving(promotes=options.database)  # it needs proofs, which exist only with VMs
+        options.serving = Serving(promotes=options.database)  # promotion needs proofs, which exist only with VMs
         weights = tuple((name, weight * (name not in drawn.excluded)) for name, weight in weights)
         weights = weights if any(weight for _, weight in weights) else (("cut", 1),)
     while now < ends:
@@ -157,7 +157,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         options.quorum, more = draw_votes(seed, names, now_first, ends)
         entries += more
         absent = absent if may_stay_off(options.quorum, names, absent) else ()
-    if vms:  # drawn last, so that older seeds keep all other values
+    if vms:  # chosen last, so that older seeds keep all other values
         reconcile_ms = dice.choice(RECONCILE_MS)
         options.timing = replace(options.timing, reconcile_ms=reconcile_ms, start_grace_ms=dice.choice(START_GRACE_MS))
         if dice.random() < INSTALLED:
@@ -201,7 +201,7 @@ def _timing(dice: Random) -> Timing:
 def _entry(
     dice: Random, now: int, weights: tuple[tuple[str, int], ...], nodes: list[NodeId], conditions: Mapping[str, Predicate]
 ) -> Entry:
-    """Draw a fault. Half of all faults hit the master; a quarter waits for a condition."""
+    """Generate a random fault. Half of all faults hit the master; a quarter waits for a condition."""
     name = dice.choices([name for name, _ in weights], [weight for _, weight in weights])[0]
     fault, node = ALL_FAULTS[name], f"n{dice.choice(nodes)}"
     when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
@@ -211,7 +211,7 @@ def _entry(
 
 
 def _identities(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
-    """Draw a few changes of VM identities. Hiding a VM restarts a daemon, so it is left out if daemons must not be killed."""
+    """Generate a few changes of VM identities. Hiding a VM restarts a daemon, so it is omitted if no daemon may be killed."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
     weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
     return [_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
@@ -258,7 +258,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.hung.clear()
         service_faults.restore(world, node)
         if world.estate is not None:
-            world.estate.go_on(node)  # first, so that checkers count from now what it can do again
+            world.estate.go_on(node)  # do this first: checkers must know that the hypervisor works only from now on
         if not machine.device:
             machine.device = True
             world.observe(node, DeviceCame())
@@ -298,7 +298,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 
 def play(plan: Plan) -> Played:
-    """Play a plan. `violation` of the result says what was wrong."""
+    """Play a plan. `violation` of the result describes the violated rule."""
     played = Played(plan)
     try:
         played.play()

@@ -1,4 +1,4 @@
-"""The values that a seed draws for VMs: how nodes are fenced, how much memory they have, and which VMs their users create."""
+"""Generates the random values for VMs: how nodes are fenced, how much memory they have, and which VMs their users create."""
 
 from dataclasses import dataclass
 from random import Random
@@ -23,8 +23,8 @@ STANDS_STILL = 0.7
 
 @dataclass(frozen=True, slots=True)
 class VmDraw:
-    """The drawn values. `words`: of the command `vms`. `created`: the VMs. `excluded`: faults that the cluster's assumptions
-    forbid. `absent`: nodes that are off for good in the end, always a minority."""
+    """The generated values. `words`: the arguments of the command `vms`. `created`: the VMs. `excluded`: faults that the
+    cluster's assumptions forbid. `absent`: nodes that stay off at the end, always a minority."""
 
     words: tuple[str, ...]
     created: tuple[Entry, ...]
@@ -33,7 +33,7 @@ class VmDraw:
 
 
 def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -> VmDraw:
-    """Draw at most `vms` VMs, most of them created at about `now`. Half of all clusters have little memory."""
+    """Generate at most `vms` VMs, most of them created at about `now`. Half of all clusters have little memory."""
     count = dice.randint(1, min(vms, VMS_MOST))
     sizes = [dice.choice((1, 2, 2, 4, 8)) for _ in range(count)]
     need = sum(sizes)

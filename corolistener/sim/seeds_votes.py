@@ -1,5 +1,5 @@
-"""The values that a seed draws for votes: weights, expected votes, special features of votequorum, a quorum device, and faults
-of them. Own random numbers keep the other values of a seed unchanged."""
+"""Generates the random values for votes: weights, expected votes, options of votequorum, a quorum device, and their faults. A
+separate random generator keeps the other values of a seed unchanged."""
 
 from collections.abc import Callable
 from random import Random
@@ -49,7 +49,7 @@ KINDS: tuple[Draw, ...] = (_weights, _too_few, _too_few, _last_man, _tie, _devic
 
 
 def draw_votes(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[QuorumOptions, list[Entry]]:
-    """Draw the votes in the file, and the faults that concern votes, between `begin` and `ends`."""
+    """Generate the vote settings of the file, and random faults of votes between `begin` and `ends`."""
     dice = Random(f"votes of {seed}")
     options = QuorumOptions() if dice.random() < PLAIN else dice.choice(KINDS)(dice, len(nodes))
     faults = [name for name in VOTES_FAULTS if options.device or not name.startswith("device")]
@@ -76,7 +76,7 @@ def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
 
 
 def may_stay_off(options: QuorumOptions, nodes: list[NodeId], absent: tuple[NodeId, ...]) -> bool:
-    """Return whether the others can continue without these nodes: they have most votes, and need not see all nodes first."""
+    """Return whether the others can continue without these nodes: they have a majority, and need not see all nodes first."""
     votes = {node: options.votes_of(node - 1) for node in nodes}
     there = sum(count for node, count in votes.items() if node not in absent)
     most = 2 * there > sum(votes.values()) and 2 * there > sum(votes.values()) - options.device

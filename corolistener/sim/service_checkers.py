@@ -1,7 +1,8 @@
-"""The service executes on one node only, whatever its stop, its hook or its daemon does.
+"""Checks that the service executes on one node only, even if its stop, its hook or its daemon fails.
 
-Only one double execution is allowed, because it is the argued limit itself (safety.md, rule 4): no member of the other node's
-ring can see this node, this node's daemon was there when they lost sight of it, and it has failed since or has just returned.
+One double execution is allowed, because it is a documented limit (safety.md, rule 4). It has three conditions. No member of the
+other node's ring can reach this node. This node's daemon was running when these members lost contact. The daemon has failed
+since then, or has only just returned.
 """
 
 from collections.abc import Collection
@@ -17,18 +18,20 @@ if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
 
 KILLED_MS = 500
-"""A daemon that continues after a stop kills the service at once."""
+"""The time within which a daemon must kill the service after the daemon was paused and continues."""
 FORMED_MS = 1000
-"""If a machine stood still together with its clock, it learns that time has passed when a new ring has formed. From then on the
-service has its time for an orderly stop, because the lease has not ended earlier by that clock."""
+"""The time until a new ring has formed after a machine was frozen together with its clock. Only then does the machine learn
+that time has passed. The time for an orderly stop of the service begins then, because by that clock the lease was still
+valid."""
 SEEN_MS = 500
-"""After this time all daemons of a ring know an event in it."""
+"""The time until all daemons of a ring know of an event in that ring."""
 UNABLE_MOST_MS = 30_000
 
 
 @dataclass(slots=True)
 class Away:
-    """A daemon that does not act. `dead`: the process is gone; otherwise it stands still. `known`: processes that know it."""
+    """A daemon that does not act. `dead`: the process has ended; otherwise it is paused. `known`: the daemons that know of this
+    absence."""
 
     since: int
     dead: bool
@@ -37,7 +40,7 @@ class Away:
 
 @dataclass(slots=True)
 class Back:
-    """A daemon that acts again. `dead`: it is a new process. `stood`: its whole machine stood still, perhaps with its clock."""
+    """A daemon that acts again. `dead`: it is a new process. `stood`: its whole machine was frozen, perhaps with its clock."""
 
     since: int
     dead: bool
@@ -52,11 +55,12 @@ class ServiceChecker:
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.excused: dict[NodeId, Away] = {}
-        """The daemon's absence that excuses each node, even if the node returns to the ring without a daemon."""
+        """For each node, the absence of its daemon that permits a double execution. It stays valid if the node returns to the
+        ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
         """The nodes that acted as master in a ring that a daemon was in, by daemon."""
         self.changed: dict[object, tuple[object, int]] = {}
-        """The daemons in each ring, and since when the ring has had exactly these."""
+        """The daemons in each ring, and since when the ring has had exactly these daemons."""
         self.lined: dict[Daemon, int] = {}
         """Since when each daemon has been in a quorate view."""
         self.together: dict[tuple[Daemon, NodeId], int] = {}
@@ -88,7 +92,7 @@ class ServiceChecker:
         return None
 
     def _primaries(self) -> str | None:
-        """Return why two databases accept writes. Nothing excuses that: a frozen machine may continue, and have clients."""
+        """Return a violation if two databases accept writes. Frozen machines are included: they may resume and get clients."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"the database is a primary on {found}" if len(found) > 1 else None
 
@@ -97,7 +101,8 @@ class ServiceChecker:
         return self._twice(node)
 
     def _excused(self, node: NodeId, other: NodeId) -> bool:
-        """Return whether this node may still execute: the other could not see it, and it has failed since or just returned."""
+        """Return whether the service may still execute on `node`: `other` could not reach that node, and its daemon has failed
+        since then or has just returned."""
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
         away = self.away.get(node)
@@ -107,13 +112,13 @@ class ServiceChecker:
             return self.excused.get(node) is away
         back, timing = self.back.get(node), self.world.options.timing
         if back is None or (back.dead and together and node not in self.excused):
-            return False  # a daemon that stood still is in the ring again before it notices that
+            return False  # a paused daemon is back in the ring before it notices the pause
         noticed_ms = timing.restart_ms if back.dead else FORMED_MS
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
 
     def _known(self, away: Away, other: NodeId) -> bool:
-        """Return whether a daemon in the other node's ring knows that this one was away while its node was in the ring."""
+        """Return whether a daemon in the ring of `other` knows of the absence `away`, seen while that node was in the ring."""
         nodes = self.world.totem.nodes
         ring = nodes[other].ring.nodes if other in nodes else ()
         return any(self.world.daemons.get(node) in away.known for node in ring)
@@ -178,7 +183,7 @@ class ServiceChecker:
                 if s.elected.master is not None and s.quorate and s.lease.ever_held:
                     self.masters.setdefault(daemon, set()).add(s.elected.master)
             each = [self.masters.get(daemon, set()) for daemon in daemons]
-            if any(known != each[0] for known in each):  # all daemons of a ring know what one of them knows
+            if any(known != each[0] for known in each):  # the daemons of a ring share their knowledge of masters
                 told = set[NodeId]().union(*each)
                 for daemon in daemons:
                     self.masters.setdefault(daemon, set()).update(told)
@@ -236,7 +241,7 @@ class ServiceChecker:
         return None
 
     def _better(self, daemons: "list[Daemon]", acting: "Daemon") -> "list[Daemon]":
-        """Return the daemons that could be master if the acting one cannot perform its duties, else none."""
+        """Return the daemons that could replace the master; an empty list if the master can perform its duties."""
         addressed = self.world.options.cloud is not None
         if not acting.machine.problems(addressed):
             return []
@@ -249,7 +254,8 @@ def _settled(daemon: "Daemon") -> bool:
 
 
 def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
-    """Return whether the daemon has the master's file, is admitted, and has been able for so long that all nodes know it."""
+    """Return whether the daemon has the master's file, is admitted, and has been able to serve long enough for all nodes to
+    know that."""
     if daemon is acting:
         return False
     world = daemon.world

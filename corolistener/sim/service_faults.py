@@ -17,7 +17,7 @@ LONG = (4000, 9000, 20_000, 40_000)
 
 
 def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """An orderly stop of the service takes this long from now on. `hangs`: it never ends."""
+    """From now on, an orderly stop of the service takes the time in `words`. With `hangs` the stop never ends."""
     machine = world.machines[node]
     if words[0] == "hangs":
         machine.hung.add("service-stop")
@@ -27,7 +27,8 @@ def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """The settings declare that the service cannot be killed and needs this long to stop. It is true once all nodes know it."""
+    """Declare in the settings that the service cannot be killed, and needs the time in `words` to stop. The service really
+    survives kills only after all nodes know this setting."""
     machine, stop_ms = world.machines[node], int(words[0].removesuffix("ms"))
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
     serving.serve(world, node, replace(world.options.serving, stop_ms=stop_ms, killable=False))
@@ -40,14 +41,14 @@ def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _status_lies(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Each check whether the service runs returns the opposite."""
+    """Every status check of the service returns the wrong result."""
     machine = world.machines[node]
     machine.status_lies = True
     return partial(setattr, machine, "status_lies", False)
 
 
 def _stays_away(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """The daemon ends and cannot start again while its node runs. With `lets-go` the small program releases its duties."""
+    """The daemon ends and cannot start again while its node runs. With `lets-go`, cli/let_go releases its duties."""
     machine = world.machines[node]
     machine.barred = True
     world.daemon_ends(node, Departure.PROCDOWN)

@@ -1,4 +1,4 @@
-"""The parts of the service outside the daemons: the small program, settings, and the check of what a master needs."""
+"""The parts of the service outside the daemons: the cleanup program (cli/let_go), settings, and a master's prerequisites."""
 
 from typing import TYPE_CHECKING
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 PROBE_MS = (2000, 100, 5000)
 LET_GO_PID = 80_000
 SAYING_MS = 30
-"""How long the small program stays in the group, in ms."""
+"""How long the cleanup program stays in the group, in ms."""
 
 
 def let_go(world: "World", node: NodeId) -> None:
-    """Run the small program: the daemon has ended for good, so it releases the daemon's duties and reports that."""
+    """Simulate cli/let_go: release the duties of a daemon that has ended permanently, and report that to the group."""
     machine = world.machines[node]
     if not machine.powered or not machine.barred or node in world.daemons:
         return

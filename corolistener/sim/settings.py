@@ -1,4 +1,4 @@
-"""Settings that differ between nodes: the settings that members rely on from each other, and the report of differences."""
+"""Simulates settings that differ between nodes although members rely on them, and checks that the differences are reported."""
 
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,7 @@
-"""The start of a cluster is no failure: no fence agent may switch off a machine that is still booting.
+"""The start of a cluster is not a failure: no fence agent may switch off a machine that is still booting.
 
-The checker keeps its own record. A life of the cluster begins when no machine has power. A node was seen in it if its daemon
-was in a group with another node's daemon.
+The checker keeps its own record. The record is reset when no machine has power. A node is regarded as seen if its daemon was in
+a group with another node's daemon.
 """
 
 from typing import TYPE_CHECKING
@@ -16,7 +16,7 @@ SLACK_MS = 100
 
 
 class StartChecker:
-    """`seen`: the nodes that any node has seen in this life. `begun`: when a member first had a lease, in ms."""
+    """Checks fencing after a cold start. `seen`: the nodes seen since then. `begun`: the time of the first lease, in ms."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -48,5 +48,5 @@ class StartChecker:
         if passed + SLACK_MS < grace_ms:
             return f"node {by} has node {node} switched off, which boots, {passed} ms after the start"
         if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
-            return f"node {by} has node {node} switched off, whose corosync has come"  # it gets more time, up to a limit
+            return f"node {by} has node {node} switched off, whose corosync has come"  # the node gets 5 times as long
         return None

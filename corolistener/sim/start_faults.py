@@ -60,4 +60,4 @@ def _cold_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 START_FAULTS: dict[str, Fault] = {"cold-start": Fault(cold_start, 2, (100, 3000, 10_000), _cold_words)}
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""

@@ -1,8 +1,8 @@
-"""Ledger files that go back or are cloned: when the machine boots, its ledger file is not the one that it wrote last.
+"""Faults that roll back or clone ledger files: the machine boots with a file that differs from its last write.
 
 The marks of the file show that a `backup` or a `clone` is not the file written here last (effects/memory_file). A `snapshot`
-takes back the file, its marks and everything else on the disk, so only other nodes can know it. No promise covers a change that
-no remaining node knows. So a snapshot goes back only to a version that all other disks know to be outdated.
+rolls back the file, its marks and everything else on the disk, so only other nodes can detect it. No guarantee covers a change
+that no remaining node knows. So a snapshot goes back only to a version that all other disks know to be outdated.
 
 The disk of `another` cluster has an intact file with a higher version, in which every VM is on another node. Only stories use
 it: in random runs the checkers would have to distinguish such ledgers from this cluster's.
@@ -29,7 +29,7 @@ def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
     how, which = words
     memory, others = world.machines[node].memory, [m.memory for n, m in world.machines.items() if n != node]
     if not accounts.kept(world, [each for each in world.machines if each != node and not _went_back(world, each)]):
-        return None  # the cluster could not lose another disk
+        return None  # the cluster cannot tolerate the loss of another disk
     found = _source(world, node, how, which, others)
     if found is None:
         return None
@@ -40,7 +40,7 @@ def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
 
 
 def _went_back(world: "World", node: NodeId) -> bool:
-    """Return whether the file went back and has not been written completely since."""
+    """Return whether the file was rolled back and has not been written completely since."""
     return world.machines[node].went_back == world.machines[node].memory.writes or bool(world.machines[node].memory.doubt)
 
 
@@ -77,4 +77,4 @@ def _back_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 STORE_FAULTS: dict[str, Fault] = {
     "store-goes-back": Fault(goes_back, 3, (50, 3000, 6000, 12_000, 30_000), _back_words),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 
 LOOK_MS = 100
 SPOKEN_MS = (500, 2000, 4000)
-"""Shorter than the shortest lease with its grace: during this time no node may rely on the operator's confirmation."""
+"""Delays from the operator's confirmation to the real power-off. They are shorter than the shortest lease plus its grace time,
+during which no node may rely on the confirmation."""
 
 
 def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
@@ -75,4 +76,4 @@ TIME_FAULTS: dict[str, Fault] = {
     "machine-suspended": Fault(_suspend_machine, 4, (3000, 9000, 25_000, 40_000)),
     "operator-confirms-early": Fault(_confirms_early, 2, (15_000, 25_000), _early_words),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""

@@ -32,8 +32,8 @@ QUORUM_LAG_MS = (1, 0, 40)
 UNSENT_MOST = 40
 CROSSING = 0.3
 DISTURBED = (1, 0, 9)
-"""0: a ring is formed although one of its nodes hears a node outside of it. This is rare: with corosync 3.1.7, two nodes had a
-ring for 2 of 45 seconds, because the third, which only one of them heard, asked that one for a ring every 1.2 s."""
+"""A random range. On 0, a ring forms although a member hears a node outside the ring. This is rare: with corosync 3.1.7, two
+nodes had a ring for 2 of 45 seconds, because a third node reached only one of them and asked it for a ring every 1.2 s."""
 SAMPLE = "debian"
 """The cluster name in the corosync.conf that a distribution installs."""
 PACKED = 180
@@ -55,7 +55,7 @@ class Corosync:
     joined: bool = False
     life: int = 0
     pid: int = 0
-    """The process id of its client."""
+    """The process id of this corosync's client."""
     deliver_due: int = 0
     batch: list[None] | None = None
     """One entry for each item that will be delivered at `deliver_due`."""
@@ -86,11 +86,11 @@ class Totem:
         self._restless = 0
         self.sequence: dict[NodeId, int] = {}
         self.narrow: dict[NodeId, int] = {}
-        """The bytes that the paths of a node carry in one packet, if corosync assumes more."""
+        """The real packet size limit of each node's paths in bytes, if corosync assumes a higher limit."""
         self.clean: set[NodeId] = set()
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
-        """How many ms after its end the client of a node leaves the group. Used once."""
+        """For each node, the delay in ms from the end of its client until the client leaves the group. Used once."""
         self.arbiter = Arbiter(self, heap, chance, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes whose corosync runs with a file of another cluster. They hear only each other."""
@@ -126,13 +126,13 @@ class Totem:
         self.reconsider()
 
     def hush(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-        """Make these pairs deaf: they cannot share a ring, and rings of others do not last. No pairs: all nodes hear again."""
+        """Block traffic within these pairs: they cannot share a ring, and other rings are unstable. No pairs: unblock all."""
         self.deaf = {frozenset(pair) for pair in pairs}
         self._restless += 1
         self._stir(self._restless)
 
     def _stir(self, turn: int) -> None:
-        """Form rings in another order than before, again and again while there are deaf pairs."""
+        """Regroup the nodes into other rings, and repeat that while any pair of nodes is blocked."""
         if turn == self._restless:
             self.reconsider()
             if self.deaf:
@@ -149,14 +149,14 @@ class Totem:
         self._go_on(ring)
 
     def widen(self, node: NodeId) -> None:
-        """corosync has found out how many bytes the paths of this node carry."""
+        """Let corosync discover the real MTU of this node's paths."""
         self.narrow.pop(node, None)
         if node in self.nodes and (ring := self.nodes[node].ring).lost is not None and not self.narrow:
             ring.lost = None
             self._go_on(ring)
 
     def mend(self) -> None:
-        """End all faults of carrying: corosync knows the size of all paths, and every ring carries messages."""
+        """End all transport faults: corosync knows the MTU of all paths, and every ring delivers messages."""
         for node in list(self.narrow):
             self.widen(node)
         for corosync in self.nodes.values():
@@ -196,7 +196,7 @@ class Totem:
         return node in self.nodes and self.nodes[node].ring is ring
 
     def _components(self) -> list[frozenset[NodeId]]:
-        """Return the sets of nodes that can form a ring: all of a set hear each other. Possible divisions take turns."""
+        """Return the sets of nodes that all hear each other and can form a ring. Rotates through the possible partitions."""
         awake = sorted(node for node, corosync in self.nodes.items() if not corosync.frozen)
         first = self._restless % len(awake) if self.deaf and awake else 0
         found: list[set[NodeId]] = []
@@ -210,7 +210,7 @@ class Totem:
         return [frozenset(component) for component in found]
 
     def _disturbed(self, component: frozenset[NodeId]) -> bool:
-        """Return whether one of several nodes hears a node that cannot be in their ring. A node alone has its ring at once."""
+        """Return whether a node of this set hears a node outside it. False for a single node, which forms its ring at once."""
         if len(component) == 1:
             return False
         outside = [node for node, corosync in self.nodes.items() if node not in component and not corosync.frozen]
@@ -228,7 +228,7 @@ class Totem:
             ring.limit[node] = limits[side]
 
     def _mend(self, ring: Ring) -> None:
-        """The network came back before any node had left the ring: it continues."""
+        """Continue a broken ring, because the network recovered before any node had left the ring."""
         ring.limit = None
         self._go_on(ring)
         for node in ring.nodes:
@@ -442,7 +442,7 @@ class Totem:
             self._tell_quorum(node, 0)
 
     def _stand_alone(self, ring: Ring) -> None:
-        """last_man_standing_window after a ring has formed: expect only the votes that are there."""
+        """Lower the expected votes to the present votes. Called when last_man_standing_window has passed in a new ring."""
         if self.lives(ring) and votequorum.stands_alone(ring.votes):
             for node in ring.votes:
                 self._recounted(node)
@@ -495,6 +495,6 @@ class Totem:
             self.tell(other, [self.runs(other)])
 
     def runs(self, node: NodeId) -> Running:
-        """Return what this node's corosync reports about itself: version, cluster name and addresses."""
+        """Return the version, cluster name and addresses that this node's corosync reports."""
         file = self.nodes[node].file
         return Running(file.version, file.cluster, node, (f"172.31.224.{node}",) if file.cluster != SAMPLE else ("127.0.0.1",))

@@ -1,4 +1,4 @@
-"""The owners of VMs in a virtual cluster and their actions, with which the checkers compare the cluster."""
+"""Records the actions of VM owners in a virtual cluster. The checkers compare the cluster with this record."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -13,12 +13,12 @@ TOLD_MS = 10_000
 
 @dataclass(slots=True)
 class Users:
-    """What the owners of the VMs did. `vms`: all VMs. `wanted`: whether a VM should run. `doubled`: VMs with a second instance
-    by hand.
+    """The actions of the VM owners. `vms`: all VMs. `wanted`: whether a VM should run. `doubled`: VMs of which a user started a
+    second instance.
 
     `shut_down`: VMs that a user has ever shut down, or requested to stop (`ordered_down`). `began`: where and when a user
-    started a VM by hand after the last shutdown. `let_go`: VMs that users have ever taken out of the cluster's care. `ended`:
-    UUIDs of twins that they shut down. `paused`: instances that they suspended. `asked_up`: those that an operator requested to
+    started a VM by hand after the last shutdown. `let_go`: VMs that users have ever made unmanaged. `ended`: UUIDs of twins
+    that they shut down. `paused`: instances that they suspended. `asked_up`: suspended instances that an operator requested to
     start again, with the request, which may be refused.
     """
 
@@ -37,7 +37,7 @@ class Users:
     def contradicts(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
         """Return why the cluster must not regard a VM as shut down by its user now, or None.
 
-        An operator request to stop it may be carried out late, so it is a valid reason for good. A shutdown by hand is valid
+        An operator request to stop it may be carried out late, so it always remains a valid reason. A shutdown by hand is valid
         only until its user has started the VM again where it belongs, and the node has had time to report that.
         """
         if name not in self.shut_down:
@@ -50,7 +50,7 @@ class Users:
 
 @dataclass(frozen=True, slots=True)
 class Down:
-    """A user shut a VM down at this time on this node. `daemon` was listening. `generation`: that of its placement."""
+    """A shutdown of a VM by its user. `daemon`: the daemon that was listening. `generation`: the placement's generation."""
 
     at: int
     node: NodeId

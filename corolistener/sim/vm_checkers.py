@@ -1,7 +1,7 @@
 """Safety rules about VMs and the ledger, checked across nodes against the true state of hypervisors and disks.
 
-Each method checks a rule of safety.md, "The argument". An action that a user takes by hand is no violation, but the
-cluster must correct its effect within `BY_HAND_MS`.
+Each method checks a rule of safety.md, "The argument". An action that a user takes by hand is not a violation, but the cluster
+must correct its effect within `BY_HAND_MS`.
 """
 
 from collections.abc import Iterator
@@ -36,7 +36,7 @@ NEWS_MS = 1000
 """How long an event of a hypervisor may take until the daemon has reacted to it."""
 SLACK_MS = 100
 FEW, SELDOM = 12, 16
-"""With more than FEW nodes the whole ledger is compared only at every SELDOM-th version, because it is larger, too."""
+"""With more than FEW nodes the whole ledger is compared only at every SELDOM-th version, because the ledger is large."""
 
 
 class VmChecker:
@@ -56,7 +56,7 @@ class VmChecker:
         self.sure: dict[NodeId, int] = {}
         """Since when each node's ledger is open and committed. Before that a node cannot know that a VM was started by hand."""
         self.vague: dict[tuple[VmName, NodeId], int] = {}
-        """When a node last could not act on its row of a VM that executes twice, because the change was not committed yet."""
+        """The last time at which a node could not act on a VM that executes twice, because its row was not committed."""
         self.looked_at = -1
         self.promises = Promises(world)
         self.named: set[VmName] = set()
@@ -70,7 +70,7 @@ class VmChecker:
         self.leased: dict[NodeId, Daemon] = {}
         """The daemon of each node that has had a lease."""
         self.nobodys: dict[tuple[NodeId, VmName], int] = {}
-        """When each instance was last outside the cluster's care for a good reason."""
+        """The last time at which each instance was unmanaged for a valid reason."""
         self.starts = StartChecker(world)
         self.pauses = Pauses(world, estate)
 
@@ -113,8 +113,9 @@ class VmChecker:
         return row is not None and each.node not in row.holders
 
     def _known_since(self, name: VmName, each: Interval) -> int:
-        """Return since when the cluster could know that this instance is one too many. If the ledger does not show that, the
-        nodes of the other instances must be able to act, too. It cannot know during a panic, because then no VM is adopted."""
+        """Return since when the cluster could know that this instance is a duplicate. If the ledger does not show that, the
+        nodes of the other instances must be able to act, too. During a panic the cluster cannot know, because it adopts no
+        VM."""
         daemon = self.world.daemons.get(each.node)
         ledger = daemon.pump.core.state.replica.ledger if daemon is not None else Ledger()
         row = ledger.placements.get(name)
@@ -167,7 +168,7 @@ class VmChecker:
                 watchdog = self.estate.nodes[node].watchdog
                 begun = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at)
                 over = begun + timing.grace_ms + timing.margin_ms + SLACK_MS
-                true = not self.world.machines[node].suspended  # else its watchdog stood still, too
+                true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
                 if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
                     self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not bite")
                 able = max(self._able_since(each), self.unleased.get(node, 0), self.nobodys.get((node, each.vm), 0))
@@ -175,8 +176,11 @@ class VmChecker:
                     self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 
     def unheard_of(self, each: Interval) -> bool:
-        """No node starts this VM elsewhere, so it may run without a lease (rule 13). It has no label, and no ledger names it.
-        No daemon has reported it, or its own never had a lease. If started by hand, only its node's ledger counts."""
+        """Return whether this VM may run without a lease, because no node would start it elsewhere (rule 13).
+
+        The instance must have no label, and no ledger may list it. For a VM started by hand, only its node's ledger is checked.
+        In addition, no daemon has reported the VM, or the daemon of its node has never had a lease.
+        """
         instance, daemon = self.estate.nodes[each.node].hypervisor.instances.get(each.vm), self.world.daemons.get(each.node)
         unlabelled = instance is not None and instance.generation == 0
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
@@ -230,7 +234,8 @@ class VmChecker:
         )
 
     def created(self, node: NodeId, action: StartVm) -> None:
-        """We create an instance suspended: it runs after another check of the lease. One started by hand has no label."""
+        """Check that the daemon creates an instance suspended, because it may run only after another check of the lease.
+        Instances that were started by hand have no label and are ignored."""
         name, instance = action.vm.name, self.estate.nodes[node].hypervisor.instances.get(action.vm.name)
         runs = self.estate.executions.now.get(image_of(action.vm), {}).get(node)
         ours = instance is not None and instance.generation == action.generation
@@ -238,7 +243,7 @@ class VmChecker:
             self.found(f"{name} was created running on node {node}")
 
     def _former_holders_stopped(self, node: NodeId, name: VmName, what: str) -> None:
-        """No start without a proof for every former holder: no other node may really execute the VM, or be about to."""
+        """A start needs a proof for every former holder. Check that no other node executes the VM or is about to resume it."""
         row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
         for other, each in self.estate.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
             if other != node and not each.rogue and not self._astray(each):
@@ -249,8 +254,8 @@ class VmChecker:
                 self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
 
     def _placed_for_good(self, node: NodeId, name: VmName, what: str) -> None:
-        """A node starts a VM only by a placement on itself that is on the disks of a majority. Exception: it may resume an
-        instance that its user took out of the cluster's care, or whose name belongs to another VM."""
+        """A node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority. Exception:
+        the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
         s = self.world.daemons[node].pump.core.state
         instance, ledger = self.estate.nodes[node].hypervisor.instances.get(name), s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
@@ -285,8 +290,8 @@ class VmChecker:
     def decided(self, node: NodeId, message: Message) -> None:
         """Check a master's proposal: an obligation ends only when it is met, and a VM is placed only where it can run.
 
-        The check uses the state of this moment, but its result counts only if the proposal takes effect. A daemon that wakes up
-        at the end of its lease may propose changes for a ring that is gone. No node accepts them.
+        The check uses the state of this moment, but a violation is reported only if the proposal takes effect. A daemon that
+        wakes up at the end of its lease may propose changes for a ring that is gone. No node accepts them.
         """
         if not isinstance(message, Append):
             return
@@ -382,19 +387,19 @@ class VmChecker:
         return any(each.index >= earlier.index for each in self.line_of(later) if replace(each, index=0) == term)
 
     def _disks(self, version: Version) -> list[NodeId]:
-        """Return the nodes whose disks have a version, or one made from it. A disk that had it and went back counts, too: its
-        older content is not trusted, so every majority of trusted disks still has the version."""
+        """Return the nodes whose disks have this version or a successor. A disk that had the version before a rollback is
+        included: its older content is not trusted, so every majority of trusted disks still has the version."""
         kept = {node: machine.memory for node, machine in self.world.machines.items()}
         return [
             n for n, m in kept.items() if self.contains(m.version, version) or (m.was.seq and self.contains(m.was, version))
         ]
 
     def _kept(self, version: Version, node: NodeId) -> bool:
-        """The version is on the disks of nodes with more than half of all votes, as far as this node can know."""
+        """Return whether the version is on the disks of nodes with a majority of all votes, as far as this node can know."""
         return accounts.durable(self.world, self._disks(version), node)
 
     def _on_disks(self, s: State, name: VmName) -> bool:
-        """The VM's row, as the node knows it, is on the disks of a majority of all nodes, or was before the nodelist grew."""
+        """Return whether this node's row of the VM is on a majority of disks, or was on a majority before the nodelist grew."""
         version = _version_of(s, name)
         return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
 

@@ -1,4 +1,4 @@
-"""Conditions about VMs that a fault may wait for. Each returns the node that it is about, or None if it does not hold."""
+"""Conditions about VMs that a fault may wait for. Each returns the node concerned, or None if it does not hold."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -111,4 +111,4 @@ VM_CONDITIONS: dict[str, Predicate] = {
     "entries-on-the-wire": _on_the_wire(Append),
     "term-on-the-wire": _on_the_wire(Term),
 }
-"""The conditions by the words after `when` in stories and drawn runs."""
+"""Maps the name of each condition to its predicate. In stories and random runs, this name follows the word `when`."""

@@ -1,6 +1,6 @@
 """Faults that concern VMs: of hypervisors, fence agents and the disk with the ledger, and actions of users and operators.
 
-In a world without VMs they do nothing. The VMs of drawn runs are named v1, v2 and so on, up to `VMS_MOST`. `its` means a VM of
+In a world without VMs they do nothing. The VMs of random runs are named v1, v2 and so on, up to `VMS_MOST`. `its` means a VM of
 the affected node; a VM that is migrating from or to that node comes first.
 """
 
@@ -23,7 +23,7 @@ ITS = "its"
 
 
 def _named(world: "World", node: NodeId, word: str) -> VmName:
-    """Return the name of the VM that `word` means. If `its` finds no VM, the name belongs to no VM."""
+    """Return the name of the VM that `word` means. If the word is `its` and the node has no VM, return an unused name."""
     if word != ITS or world.estate is None:
         return VmName(word)
     rows = sorted(world.estate.newest().on(node), key=lambda row: not row.to)
@@ -237,7 +237,7 @@ VM_FAULTS: dict[str, Fault] = {
         _all_power, 1, (100, 3000, 10_000), lambda dice, nodes: tuple(f"n{node}" for node in dice.sample(nodes, len(nodes)))
     ),
 }
-"""The faults by the names that stories and seeds use."""
+"""Maps the fault names in stories and random runs to their definitions."""
 
 TRUSTING = frozenset({"daemon-killed", "daemon-crashes", "daemon-paused", "machine-paused", "vm-hangs", "hypervisor-stopped"})
 """Faults that must not happen if nodes are trusted to have suspended their VMs by themselves (proof `suspend`)."""

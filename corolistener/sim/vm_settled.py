@@ -49,7 +49,7 @@ def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> 
 
 
 def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bool:
-    """Return whether all nodes are here, at most one instance of this VM exists, and no other VM has its name."""
+    """Return whether all nodes are in the view, at most one instance of this VM exists, and no other VM has its name."""
     estate = world.estate
     assert estate is not None
     instances = [instance for at in estate.nodes.values() for instance in at.hypervisor.instances.values()]
@@ -59,8 +59,11 @@ def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bo
 
 
 def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -> bool:
-    """The only instance of a VM, started by its user on this node, is suspended, but not by its user. One case is excused: the
-    daemon ended before it could write the reason on the instance. The next daemon cannot know the reason, and reports that."""
+    """Return whether the only instance of a VM was started by its user on this node, and was suspended by the daemon.
+
+    Returns False if the daemon ended before it could record the reason on the instance. The next daemon cannot know the reason,
+    and reports that.
+    """
     instance, began, checker = (
         estate.nodes[node].hypervisor.instances.get(name),
         estate.users.began.get(name),
@@ -119,7 +122,7 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
 
 
 def _rests(world: "World", name: VmName, row: Placed) -> bool:
-    """The user suspended this instance, and nothing has ended that pause. Any other suspended instance is wrong in the end."""
+    """Return whether the user suspended this instance and the pause still applies. No other instance may stay suspended."""
     estate = world.estate
     assert estate is not None
     rest, (refused, request) = estate.users.paused.get(name), estate.users.asked_up.get(name, (None, 0))
@@ -136,7 +139,7 @@ def _granted(world: "World", request: int) -> bool:
 
 
 def undone(estate: "Estate", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
-    """Return what is missing for nodes that are off for good: a proof, or the start of a VM that fits elsewhere."""
+    """Return the missing step for nodes that are permanently off: a proof, or the start of a VM that fits elsewhere."""
     ledger = next(iter(states.values())).replica.ledger
     unproven = [node for node in absent if ledger.proven(node) is None and any(each.on for each in ledger.on(node))]
     if unproven:

@@ -7,7 +7,7 @@ SLOW_SHARE = 0.05
 PREPARE_MS = (0, 0, 2000)
 """How long a migration takes until the target expects the VM."""
 NOTICE_MS = (0, 0, 30_000)
-"""How long a migration target takes to notice that the source has lost power: the source sends no goodbye."""
+"""How long a migration target takes to notice that the source has lost power. The source sends no notification."""
 LATE_SHARE, CAUSE_MS = 0.3, (20, 1, 2000)
 """The share of VM ends that a list shows before the event with the cause has been read, and the delay of that event."""
 CONNECT_MS = (10, 1, 300)

@@ -60,10 +60,10 @@ if TYPE_CHECKING:
 VM_FAMILIES: tuple[Family, ...] = ("vm", "fence", "watchdog")
 GIB = 1024 * 1024
 NOTICED_MS = 200
-"""After this time a daemon has received the events of its hypervisor."""
+"""The time within which a daemon receives the events of its hypervisor."""
 STORAGE = "shared"
 LEFT_OFF_MS = 15_000
-"""No person switches a machine on again sooner than this. A fence agent that is switching it off has ended by then."""
+"""The minimum time before a person switches a machine on again. A fence agent that is switching it off has ended by then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,8 @@ class VmOptions:
     """The VM options that all nodes share. `watchdog_ms` 0: no watchdogs. `agents`: every node can fence every other node.
 
     `boots_after_ms`: when a reset or fenced machine has power again; None: never. `memory_kib`: the memory of each node;
-    `memories`: of single nodes. `weak`: why all watchdogs may pause with their nodes; `weak_watchdogs`: that is accepted.
+    `memories`: overrides for single nodes. `weak`: why all watchdogs may pause with their nodes; `weak_watchdogs`: the settings
+    accept such watchdogs.
     """
 
     watchdog_ms: int = 10_000
@@ -119,7 +120,7 @@ class Estate:
         self.to_fence: set[NodeId] = set()
         """Nodes for which an operator requested a fence."""
         self.lacks: dict[NodeId, frozenset[str]] = {}
-        """What each node does not have, of what definitions need."""
+        """For each node, the resources that VM definitions need and that the node lacks."""
         self.blind: set[NodeId] = set()
         """Nodes whose settings name no hypervisor."""
         self.other_settings: dict[NodeId, Said] = {}
@@ -144,7 +145,7 @@ class Estate:
         return self.nodes[other].hypervisor if anyway or (there and self.world.totem.hears(node, other)) else None
 
     def _locked(self, node: NodeId, vm: Vm) -> bool:
-        """Another machine has the image open."""
+        """Return whether another machine holds the lock on the VM's image."""
         others = [each.hypervisor.instances.get(vm.name) for other, each in self.nodes.items() if other != node]
         there = (instance for instance in others if instance is not None and not instance.arriving)
         return self.options.locks and any(instance.vm.is_same(vm.uuid) for instance in there)
@@ -307,7 +308,7 @@ class Estate:
         rest.sure = sure and self._watches(rest.node) and self.world.daemons.get(rest.node) is rest.daemon
 
     def _watches(self, node: NodeId) -> bool:
-        """The node's daemon receives its hypervisor's events, and has nothing to do but to let VMs run."""
+        """Return whether the node's daemon receives its hypervisor's events, may run VMs, and has no other work on them."""
         daemon, hypervisor = self.world.daemons.get(node), self.nodes[node].hypervisor
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen or hypervisor.jobs:
             return False
@@ -340,7 +341,7 @@ class Estate:
         return self.world.requests
 
     def open_ledger(self, at: NodeId) -> int:
-        """An operator requests to open the ledger with the data that is there. Returns the request's number."""
+        """An operator requests to open the ledger with the available data. Returns the request's number."""
         self.world.requests += 1
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
@@ -385,7 +386,7 @@ class Estate:
             self.start_hypervisor(node)
 
     def keep_up(self, absent: Sequence[NodeId] = ()) -> None:
-        """What people do while the cluster settles: they switch on machines without power, confirm that absent machines are
+        """Simulate operators while the cluster settles. They switch on machines without power, confirm that absent machines are
         off, and end panics, pauses and maintenance."""
         for node in self.nodes:
             if node in absent:
@@ -405,7 +406,7 @@ class Estate:
                     self.order(node, MaintenanceOrder(idle, on=False))
 
     def _wake(self, node: NodeId) -> None:
-        """Operators end every second pause of a user."""
+        """Request a start for every second VM that a user has suspended."""
         for name in sorted(self.users.paused)[::2]:
             if not self.world.daemons[node].queue:
                 self.order(node, StartOrder(name))

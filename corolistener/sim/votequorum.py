@@ -1,6 +1,6 @@
 """A virtual votequorum: how many votes each node has, how many are expected, and which rings are quorate.
 
-It behaves as the real one does (votequorum(5), exec/votequorum.c). The highest expected votes among the members count. A change
+It behaves as the real one does (votequorum(5), exec/votequorum.c). The highest expected votes among the members apply. A change
 of the ring never lowers the quorum; only an announcement does. last_man_standing expects the present votes after its window.
 auto_tie_breaker accepts half of the votes. allow_downscale expects fewer votes after a clean leave. two_node needs one vote.
 wait_for_all needs all nodes once. A quorum device votes for one ring at most.
@@ -150,7 +150,7 @@ def total(ring: Members) -> int:
 
 
 def joined(ring: Members, cleanly: bool) -> None:
-    """A ring of these nodes has formed. `cleanly`: all missing nodes have said goodbye."""
+    """A ring of these nodes has formed. `cleanly`: all missing nodes have left cleanly."""
     highest, there = max(each.expected for each in ring.values()), total(ring)
     for each in ring.values():
         each.expected = highest
@@ -194,7 +194,7 @@ def counted(ring: Members, node: NodeId) -> VotesCounted:
 
 
 def stands_alone(ring: Members) -> bool:
-    """The window is over: expect the present votes. Returns False if that changes nothing."""
+    """Lower the expected votes to the present votes after last_man_standing_window. Returns False if nothing changes."""
     there = total(ring)
     lms = [each for each in ring.values() if each.file.last_man_standing and each.expected > there]
     if not lms or not all(quorate(ring, node) for node in ring):
@@ -206,7 +206,7 @@ def stands_alone(ring: Members) -> bool:
 
 def reread(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> None:
     """Every node reads its own file again. A node whose expected votes changed announces them to all, and the last announcement
-    counts. `crossing`: the announcements cross, so that finally all expect the same votes, but no node lowers its quorum."""
+    wins. `crossing`: the announcements cross, so that finally all expect the same votes, but no node lowers its quorum."""
     said: list[int] = []
     for node, each in ring.items():
         each.read(files[node])

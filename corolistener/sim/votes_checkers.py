@@ -1,6 +1,6 @@
 """Safety rules for cases in which corosync reports a quorum to several parts of the cluster, or to a part without a majority.
 
-The votes are those of the file with which the world began. No core is asked what a majority is.
+The votes are those of the file with which the world began. The checkers compute majorities without the core.
 """
 
 from itertools import combinations
@@ -16,13 +16,14 @@ if TYPE_CHECKING:
 
 SLACK_MS = 50
 RECOUNTED_MS = 6000
-"""If only a lost count of votequorum costs the quorum, it must be back after this time, while a daemon runs all the time."""
+"""The time within which a running daemon must restore a quorum that was lost only because votequorum miscounted."""
 
 
 class ClaimChecker:
-    """`most`: when each node was last in a lasting ring with more than half of all votes, as far as its daemon knows. `both`:
-    since when two nodes act as master at the same time. `had`: the ring in which each node's daemon was last quorate. `stuck`:
-    since when votequorum needs more votes than it expects, in a ring that was quorate."""
+    """Checks that only a majority acts. `most`: when each node was last in an unbroken ring with more than half of all votes,
+    as far as its daemon knows. `both`: since when two nodes act as master at the same time. `had`: the ring in which each
+    node's daemon was last quorate. `stuck`: since when votequorum needs more votes than it expects, in a ring that was
+    quorate."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -61,9 +62,10 @@ class ClaimChecker:
         return None
 
     def _small_claim(self, able: dict[NodeId, State]) -> str | None:
-        """No lease outlasts a majority: a node must not act on a quorum without a majority, even if corosync reports one.
+        """Check that a node's lease is not renewed without a majority of all votes, even if corosync reports a quorum.
 
-        two_node gives a quorum to one of two nodes. There no deadline is a proof, and both nodes wait for each other.
+        two_node is exempt, because it gives a quorum to one of two nodes. With two_node, an expired deadline is not a proof,
+        and both nodes wait for each other.
         """
         now, every = self.world.heap.now, accounts.voters(self.world)
         for node, daemon in self.world.daemons.items():
@@ -92,7 +94,7 @@ class ClaimChecker:
 
 
 def _miscounted(votes: votequorum.Members, node: NodeId) -> bool:
-    """Return whether votequorum needs more than half of the votes that it expects, although that half is present."""
+    """Return whether a simple majority of the expected votes is present, but votequorum requires more."""
     there = votequorum.total(votes)
     fair = votequorum.half(max(votes[node].expected, there))
     return not votes[node].waits and fair <= there and fair < votequorum.needed(votes, node)

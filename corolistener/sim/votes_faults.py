@@ -87,4 +87,4 @@ VOTES_FAULTS: dict[str, Fault] = {
     "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000)),
     "announcements-cross": Fault(_crossing),
 }
-"""The faults by the names that stories and seeds use. They are drawn with their own random numbers (seeds_votes)."""
+"""Maps the fault names in stories and random runs to their definitions. seeds_votes picks them with separate random numbers."""

@@ -35,12 +35,12 @@ class Watchdog:
         self.fed_at = self.held = None
 
     def hold(self) -> None:
-        """Stop its time, as for a suspended virtual machine."""
+        """Pause the watchdog's timer, as happens in a suspended virtual machine."""
         if self.fed_at is not None:
             self.held, self.fed_at = self.heap.now - self.fed_at, -1
 
     def go_on(self) -> None:
-        """Continue its time from where it stopped."""
+        """Resume the watchdog's timer with the remaining time."""
         if self.held is not None and self.fed_at == -1:
             self._feed(self.held)
         self.held = None

@@ -19,7 +19,8 @@ class Crash(BaseException):
 
 
 class Watched(Pump):
-    """A message may wait until the ring takes it, and be wrong by then. It is correct if it was correct when it was decided."""
+    """A pump that checks each message when the core decides to send it. A later check would be wrong, because a correct message
+    may become stale while it waits for the ring."""
 
     def __init__(self, daemon: "Daemon", ports: Mapping[Family, Effect]) -> None:
         super().__init__(daemon.config, ports, daemon, daemon)

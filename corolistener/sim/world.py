@@ -57,12 +57,12 @@ CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
 ALWAYS_LOOKED_AT = 12
 """In worlds with at most this many nodes the checkers run after every event."""
 PULSE_MS = 10
-"""Events without news, such as a plain heartbeat, only let time pass: after them the checkers run at most this often."""
+"""The minimum interval between checker runs after events that change no state, such as a plain heartbeat."""
 JOURNAL_MOST = 20_000
-"""Steps in a segment of a daemon's journal. Each segment begins with a copy of the state, which costs more than its steps."""
+"""The number of steps in a journal segment. It is high because each segment begins with an expensive copy of the state."""
 
 Predicate = Callable[["World"], NodeId | None]
-"""A condition on the world. Returns the node that it is about, or None while the condition does not hold."""
+"""A condition on the world. Returns the node concerned, or None while the condition does not hold."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -113,7 +113,7 @@ class Daemon:
         self.crash_after: int | None = None
         self.crashed = False
         self.asked = self.poisoned = False
-        """`asked`: it was asked to leave. `poisoned`: it received a message on which the decision fails."""
+        """`asked`: the daemon was asked to leave. `poisoned`: it received a message on which the decision fails."""
 
     @property
     def responsive(self) -> bool:
@@ -297,7 +297,7 @@ class World:
         return Instant(self.offset[node] + self.heap.now + self.heap.now * self.drift[node] // 1_000_000)
 
     def time_of(self, node: NodeId, instant: Instant) -> int:
-        """Return the first time of the world, from now on, at which the node's clock has reached `instant`."""
+        """Return the first simulated time, from now on, at which the node's clock has reached `instant`."""
         when = max(self.heap.now, (instant - self.offset[node]) * 1_000_000 // (1_000_000 + self.drift[node]) - 2)
         while self.offset[node] + when + when * self.drift[node] // 1_000_000 < instant:
             when += 1
@@ -382,7 +382,7 @@ class World:
                 machine.disk.install(cluster.id, text, machine.id)
 
     def read(self, node: NodeId) -> FileRead:
-        """Return what corosync reads from a node's file."""
+        """Return the values that corosync reads from a node's file."""
         return file_read(self.machines[node].disk.text)
 
     def reload(self, node: NodeId) -> None:

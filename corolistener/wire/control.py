@@ -1,4 +1,4 @@
-"""Control frames: what local programs and the daemon say to each other over its two sockets.
+"""Control frames: the protocol between local programs and the daemon, on the daemon's two sockets.
 
 A frame is a 4-byte big-endian length and that many bytes of JSON, one object, at most MOST bytes. A client asks
 
@@ -10,17 +10,17 @@ and gets any number of progress frames and then exactly one answer, all with its
     {"id": 1, "ok": {...}}
     {"id": 1, "error": {"code": "not-permitted", "text": "..."}}  `code` is stable, `text` is for people
 
-Answers to different ids may overtake each other. A frame that is no request is answered, too: error `bad-frame`, with its id,
-or with id null if it has none that can be read. Bytes of which the end cannot be known, because they announce too long a
-frame, end the connection after that answer.
+Answers to different ids may arrive in any order. A frame that is not a valid request gets the error `bad-frame`, with the
+frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
+after that error, because the start of the next frame is unknown.
 
-Verbs and their arguments; all but the last four belong to the admin socket. The first five are transactions of the cluster:
-progress as they go; they answer {version, stored, of, probation_ms}: the new config_version, how many of the members have it,
-and for how long the loss of a node or of the quorum undoes it. If the loss of one more vote would cost the quorum now, they
+Verbs and their arguments; all but the last four belong to the admin socket. The first five are transactions of the cluster.
+They send progress frames, and answer {version, stored, of, probation_ms}: the new config_version, how many of the members have
+it, and for how long the loss of a node or of the quorum undoes it. If the loss of one more vote would cost the quorum now, they
 answer {votes, needed} as well: present, and needed for quorum. The next three change the ledger; they answer {in_force}:
-whether a majority has it on disk already, or it is still to come. The six after them are orders about VMs and nodes: they
-answer {node}, the one that the VM is on or goes to, null for none, as soon as somebody carries them out; `vms` shows how far
-that is. Nodes are ids, groups are names.
+whether a majority already has the change on disk. The six after them are requests about VMs and nodes: they answer {node} as
+soon as a node begins to carry them out. This is the VM's current or target node, or null. `vms` shows the progress. Nodes are
+ids, groups are names.
 
     config-push      text (base64 of the file)
     config-revert    version
@@ -97,7 +97,7 @@ import struct
 
 from corolistener.errors import CorolistenerError
 
-TYPE_CHECKING = False  # `corolistener -l` comes through here and has no time for typing
+TYPE_CHECKING = False  # `corolistener -l` imports this module, and typing is slow to import
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from typing import Any
@@ -106,15 +106,15 @@ if TYPE_CHECKING:
 
 PROTOCOL = 1
 MOST = 1 << 20
-"""Bytes of JSON in one frame."""
+"""Maximum size in bytes of the JSON in one frame."""
 PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
-"""The highest port, and the bytes of one message."""
+"""The highest port number, and the maximum size of one message in bytes."""
 CLIENT_MOST = 96 * 1024
-"""Bytes of JSON in a frame to the client socket: enough for the longest message in base64."""
+"""Maximum size in bytes of the JSON in a frame to the client socket: enough for the longest message in base64."""
 RING_S = 60.0
-"""Seconds that `bind`, `unbind` and `flush` wait for the ring, which stands still while the membership changes."""
+"""Seconds that `bind`, `unbind` and `flush` wait for the ring, which delivers nothing while the membership changes."""
 QUEUED = 128
-"""Events that wait for a client that does not read, before it is disconnected."""
+"""Maximum number of queued events for a client. A client that does not read them is then disconnected."""
 RUN_DIRECTORY = "/run/corolistener"
 CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
@@ -164,9 +164,9 @@ VERBS = {
     "reload": ADMIN,
     "debug": ADMIN,
 }
-"""The socket each verb needs; what CLIENT allows, ADMIN allows too, except CLIENT_ONLY."""
+"""The socket that each verb needs. The admin socket also accepts all CLIENT verbs, except CLIENT_ONLY."""
 CLIENT_ONLY = ("subscribe", "bind", "unbind")
-"""Events and messages do not use the admin socket, because it has few places and no limit of time."""
+"""Verbs for events and messages. The admin socket refuses them, because it allows few connections and has no time limit."""
 PROGRESS = {
     "votes": ("node", "votes"),
     "leaving": (),
@@ -174,17 +174,17 @@ PROGRESS = {
     "stored": ("node", "members"),
     "not-stored": ("node", "members", "why"),
 }
-"""Progress of a transaction of corosync.conf: codes and their fields. `members` is how many have to store it."""
+"""The progress codes of a configuration transaction, and their fields. `members`: how many members must store the file."""
 
 DIGITS_MOST = 30
-"""Digits of a whole number that is read as one. Python itself reads no more than 4300, and says so with an exception."""
+"""Maximum number of digits in an integer. Python itself raises an exception for more than 4300 digits."""
 
 LENGTH = struct.Struct(">I")
 
 
 class FrameError(CorolistenerError):
-    """Bytes that are no frame of this protocol. `number` is the id of the request, None if it has none that can be read;
-    `ends`: it is not known where the next frame begins."""
+    """The bytes are not a valid frame. `number` is the id of the request, or None if no id can be read. `ends`: the connection
+    must end, because the start of the next frame is unknown."""
 
     def __init__(self, why: str, number: int | None = None, ends: bool = False) -> None:
         self.number, self.ends = number, ends
@@ -205,7 +205,7 @@ def encode(frame: Mapping[str, Any]) -> bytes:
 
 
 def answer_of(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
-    """The bytes of a good answer whose JSON `ok` was made before, in three pieces of which `ok` itself is one.
+    """Return a success frame around the already encoded JSON `ok`, in three pieces: head, `ok` and tail.
 
     Raises FrameError if the frame is longer than MOST.
     """
@@ -217,19 +217,19 @@ def answer_of(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
 
 
 class Decoder:
-    """The bytes of one connection, in pieces of any size, to frames."""
+    """Decodes the byte stream of one connection into frames. The bytes may arrive in pieces of any size."""
 
     def __init__(self, most: int = MOST) -> None:
         self._held, self._most = bytearray(), most
 
     @property
     def held(self) -> int:
-        """The number of bytes that were fed and are in no returned frame."""
+        """The number of buffered bytes that have not been returned as a frame yet."""
         return len(self._held)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """The frames that `data` completes, to be taken to the end. Raises FrameError at the first that is none; unless that
-        `ends` everything, feed(b"") goes on with the next."""
+        """Yield the frames that `data` completes. The caller must exhaust the iterator. Raises FrameError at the first invalid
+        frame. Unless the error has `ends` set, feed(b"") continues with the next frame."""
         self._held += data
         while len(self._held) >= LENGTH.size:
             (size,) = LENGTH.unpack_from(self._held)
@@ -254,7 +254,7 @@ def _object(body: bytes) -> Frame:
 
 
 def _whole(digits: str) -> int | float:
-    """A whole number; one of absurd length becomes what no verb takes, so that its request is refused and not unreadable."""
+    """Parse an integer. An overlong one becomes infinity, which no verb accepts, so its request is parsed and then refused."""
     return float("inf") if len(digits) > DIGITS_MOST else int(digits)
 
 
@@ -262,7 +262,7 @@ _JSON = json.JSONDecoder(parse_int=_whole)
 
 
 def request_of(frame: Frame) -> tuple[int, str, Frame]:
-    """(id, verb, args) of a request. Raises FrameError if one is missing or of another type; judges no verb."""
+    """Return (id, verb, args) of a request. Raises FrameError for a missing or mistyped field. Accepts unknown verbs."""
     number, verb, args = frame.get("id"), frame.get("verb"), frame.get("args", {})
     if type(number) is not int or not 0 <= number < 2**53:
         raise FrameError("a request without a whole number as id")

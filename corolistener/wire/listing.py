@@ -15,7 +15,7 @@ WIDTHS = (10, 17, 10, 14, 10)
 
 
 def answer(status: "Frame") -> "Frame":
-    """The table as an answer; null if there is more to say: in a panic, and without a quorum."""
+    """Return the answer with the table. The table is null in a panic or without quorum, because the client must show more."""
     return {"table": table(status["nodes"]) if status["quorate"] and not status.get("panic") else None}
 
 

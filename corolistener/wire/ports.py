@@ -39,8 +39,9 @@ Item = Messages | Reached | Withdrawn
 
 
 class Packet(msgspec.Struct, array_like=True):
-    """`ring`: the sequence number of the ring in which the sender was found `allowed`, or disallowed. `ports`: one byte for
-    each port that is bound there. Every packet has this state, so a new member needs no other exchange."""
+    """The sender's state and a list of items. `allowed`: the sender was not quarantined in the ring with the sequence number
+    `ring`. `ports`: one byte for each port that is bound on the sender. Every packet has this state, so a new member needs no
+    other exchange."""
 
     ring: int
     allowed: bool

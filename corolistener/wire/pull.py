@@ -24,8 +24,8 @@ Every field is preceded by its length. The consequences:
 - The settings file of the node travels only if the client asks for it, encrypted in the same way with a key of its own, because
   it may contain passwords of fence agents. It has a mac of its own.
 - Events of the node's store travel in the same way. Their mac also covers which events the client asked for.
-- A machine that joins says who it is (Newcomer), so that it can be checked and added to the nodelist. The mac covers that.
-- A node that has left for good asks to be removed from the nodelist (leaver). The mac covers that, too.
+- A machine that joins describes itself (Newcomer), so that it can be checked and added to the nodelist. The mac covers that.
+- A node that has left permanently asks to be removed from the nodelist (leaver). The mac covers that, too.
 - A step of a key rotation has the new keys. They are encrypted in the same way, with the key in use, and covered by the mac.
 - A Refusal is not authenticated: it explains to a person why there was no answer, and no decision depends on it.
 
@@ -56,7 +56,7 @@ MAC_BYTES = 32
 TEXT_MOST = 512 * 1024
 """Maximum size of a corosync.conf in bytes. 128 nodes with eight links need a tenth of it."""
 KEY_MOST = 4096
-"""Maximum size of a key in bytes: that of a key from corosync-keygen(8)."""
+"""Maximum size of a key in bytes, as in corosync-keygen(8)."""
 KEYS_MOST = 2
 NAME_MOST = 512
 NODES_MOST = 128
@@ -94,7 +94,7 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
     empty for the cluster's key. `settings`: the client also wants the settings file. `newcomer`: an encoded Newcomer, empty if
     the client does not join. `events`: which events of the store the client wants, as effects/store/sharing encodes it; empty:
     none. `leaver`: remove this node from the nodelist; 0: none. `rotation`: an encrypted Rotation, or empty. An older version
-    ignores `events`, and refuses the mac of a question with one of the other three."""
+    ignores `events`, and refuses the mac of a question with `newcomer`, `leaver` or `rotation`."""
 
     nonce: Nonce
     cluster: Name
@@ -110,8 +110,8 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     """The encoded file and the encrypted keys (empty without a token). Trust the content only after `verified`.
 
-    `settings`: a mac and the encrypted settings file; empty if there is none, or if nobody asked. An older version ignores it.
-    `events`: the same with events of the store.
+    `settings`: a mac and the encrypted settings file; empty if the file is missing or was not requested. An older version
+    ignores it. `events`: events of the store, in the same format.
     """
 
     file: Annotated[bytes, msgspec.Meta(max_length=FILE_MOST)]
@@ -370,13 +370,13 @@ def _answer_mac(secret: bytes, greeting: Greeting, question: Question, file: byt
 
 
 def _sealed(secret: bytes, greeting: Greeting, question: Question, plain: bytes, purpose: str) -> bytes:
-    """Return a mac and the encrypted bytes, or nothing for nothing."""
+    """Encrypt `plain` and put a mac in front. Returns b"" for empty input."""
     hidden = _crossed(secret, greeting, question, plain, purpose)
     return _seal(secret, greeting, question, hidden, purpose) + hidden if hidden else b""
 
 
 def _unsealed(secret: bytes, greeting: Greeting, question: Question, sealed: bytes, purpose: str) -> bytes:
-    """Return what was given to `_sealed`. Raises PeerError if that was done with another secret or for another question."""
+    """Verify and decrypt the output of `_sealed`. Raises PeerError if it was made with another secret or question."""
     mac, hidden = sealed[:MAC_BYTES], sealed[MAC_BYTES:]
     if sealed and not hmac.compare_digest(mac, _seal(secret, greeting, question, hidden, purpose)):
         raise PeerError(0, f"the {purpose} were not sent with our key")

@@ -146,14 +146,14 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
 
 
 def _shared(inventory: reports.Inventory) -> reports.Inventory:
-    """Return the inventory with reports that are already in memory. If one instance changes, the node sends all reports again,
+    """Return the inventory with interned reports, to save memory. If one instance changes, its node sends all reports again,
     and the journal keeps hundreds of inventories."""
     return replace(inventory, instances=tuple(map(_known, inventory.instances)))
 
 
 @lru_cache(maxsize=4096)
 def _known(report: reports.Report) -> reports.Report:
-    """Return the first of all equal reports."""
+    """Intern a report: the cache returns the same object for all equal reports."""
     return report
 
 

@@ -38,7 +38,7 @@ _DECODERS = {name: msgspec.json.Decoder(kind) for name, kind in KINDS.items()}
 
 
 def key_of(row: Row) -> str:
-    """Return what identifies a row within its kind; '' if the kind has only one row."""
+    """Return the key that identifies a row within its kind; '' if the kind has only one row."""
     match row:
         case Placed():
             return row.vm.name
@@ -56,7 +56,7 @@ def encode(row: Row) -> tuple[str, str, str]:
 
 
 def decode(kind: str, key: str, text: str) -> Row:
-    """Return the row from which `encode` made this. Raises ValueError for anything else."""
+    """Decode a row from the output of `encode`. Raises ValueError for any other input."""
     if kind not in _DECODERS:
         raise ValueError(f"{kind!r} is no kind of row")
     row: Row = _DECODERS[kind].decode(text)

@@ -62,7 +62,7 @@ def pack(value: Any) -> Any:
 
 
 def unpack(data: Any) -> Any:
-    """Return the value from which `pack` made `data`. Raises ValueError for anything else."""
+    """Decode a value from the output of `pack`. Raises ValueError for any other input."""
     if isinstance(data, list):
         return tuple(unpack(each) for each in data)
     if not isinstance(data, dict):

@@ -81,7 +81,7 @@ def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
 def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
     """Refuse an operator's file, or a rollback, that would lose quorum at the reload: everything would stop until the change is
     undone. A rollback does that if it brings back a removed node that is off. Refuse a file that omits a node that may run VMs:
-    a new machine with the same node id would be taken for that node."""
+    a new machine with the same node id would be mistaken for that node."""
     request, cluster, ledger = s.transaction.request, outcome.cluster, s.replica.ledger
     if ticket != s.transaction.ticket or request is None or cluster is None:
         return outcome
@@ -105,16 +105,16 @@ def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
-    """Return the votes that are present and those that quorum needs, as fields of an answer, if the loss of one more vote would
-    cost the quorum. A node that is the whole cluster has nothing to lose."""
+    """Return the present and the needed votes as fields of an answer, if the loss of one more vote would end the quorum.
+    Otherwise, and in a cluster with only one vote, return ()."""
     here, votes = _least_majority(s, cluster)
     needed = votes // 2 + 1
     return (("votes", str(here)), ("needed", str(needed))) if votes > 1 and here <= needed else ()
 
 
 def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
-    """Return the votes of the members and all votes, for the list of nodes of which the members are the smallest majority, or
-    no majority. (1, 1) if one vote of two is enough.
+    """Return (votes of the members, all votes) for the list of nodes in which the members have the smallest margin of votes.
+    Return (1, 1) if one vote of two is enough.
 
     The lists are those of `cluster` and `more`. Nodes that the ledger knows count as well, listed or not (core/model/quorum).
     """

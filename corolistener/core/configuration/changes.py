@@ -1,4 +1,4 @@
-"""The corosync.conf in force, and changes of it that are offered, on trial or withdrawn. Delivered messages change them, so
+"""The corosync.conf in force, and changes of it that are offered, on probation or withdrawn. Delivered messages change them, so
 they are equal on all members of a view."""
 
 from dataclasses import dataclass, field
@@ -12,10 +12,10 @@ from corolistener.ids import Instant, NodeId
 @dataclass(frozen=True, slots=True)
 class Probation:
     """An administrator's configuration change. It is rolled back if a node or the quorum is lost before `until`. `added`: the
-    nodes that it added. Their loss is no reason, because they start and restart corosync then.
+    nodes that it added. Their loss causes no rollback, because they start and restart corosync then.
 
-    `only_adds`: it changed nothing else. A rollback then brings no quorum back, because the added nodes count until they are
-    proven off. But their start can bring it back, so the change stays when the quorum is lost."""
+    `only_adds`: the change only added nodes. A rollback then does not restore quorum, because the added nodes count until they
+    are proven off. But their start can restore quorum, so the change stays when the quorum is lost."""
 
     config: ConfigId
     base: ConfigId
@@ -26,7 +26,7 @@ class Probation:
 
 @dataclass(frozen=True, slots=True)
 class Rollback:
-    """This node's last decision to roll a change back. `lost`: the nodes that were lost; empty if it was the quorum."""
+    """This node's last decision to roll a change back. `lost`: the nodes that were lost; empty if the quorum was lost."""
 
     config: ConfigId
     base: ConfigId
@@ -36,7 +36,8 @@ class Rollback:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawnFile:
-    """A withdrawn configuration file. Until `until`, nodes that have it count as removing it. `tries`: attempts here."""
+    """A withdrawn configuration file. Until `until`, nodes that have it are assumed to be removing it. `tries`: the number of
+    attempts to remove it on this node."""
 
     config: ConfigId
     base: ConfigId
@@ -54,7 +55,7 @@ class InForce:
 
 @dataclass(slots=True)
 class Changes:
-    """Changes of corosync.conf. `offer`: the one that members are storing. `requests`: those of this node's operators."""
+    """Changes of corosync.conf. `offer`: the change that members are storing. `requests`: open requests made at this node."""
 
     offer: Offer | None = None
     requests: OpenRequests = field(default_factory=lambda: OpenRequests("config log"))
@@ -67,7 +68,7 @@ class Changes:
     rollback: Probation | None = None
     """The change that the next master must roll back."""
     last_rollback: Rollback | None = None
-    """Only for operators. It is lost when the daemon ends."""
+    """The last rollback. It is only shown to operators, and is lost when the daemon ends."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
         """Return whether this file was withdrawn. It must not come back from a node that could not remove it from its disk."""

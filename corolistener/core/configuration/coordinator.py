@@ -1,4 +1,4 @@
-"""The next change of corosync.conf that the master makes, and the file that is in force."""
+"""Chooses the master's next change of corosync.conf, and tracks which file is in force."""
 
 from dataclasses import replace
 
@@ -79,7 +79,7 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
 
 
 def configured(s: ConfigurationScope, cluster: Cluster) -> None:
-    """Take in this node's file after a change from outside. An administrator edited it, or `config pull` fetched it: the master
+    """Record this node's file after a change from outside. An administrator edited it, or `config pull` fetched it: the master
     decides whether it is newer."""
     if not s.local_file.found(cluster):
         return
@@ -110,7 +110,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
 
 
 def _forget_failed_rollback(s: ConfigurationScope) -> None:
-    """Forget a rollback that did not happen when another change replaces the file: that would look like the rollback."""
+    """Forget a rollback that did not happen if another change replaces the file. Otherwise it would be shown as done."""
     last, offer = s.changes.last_rollback, s.changes.offer
     if last is None or last.config != s.in_force.file or offer is None:
         return
@@ -119,7 +119,7 @@ def _forget_failed_rollback(s: ConfigurationScope) -> None:
 
 
 def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
-    """Withdraw an offer. The file is void for a while: a node that is still removing it must not bring it back."""
+    """Withdraw an offer. The file is invalid for a while: a node that is still removing it must not bring it back."""
     s.transaction.ended(message.config)
     s.changes.offer = None
     s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.rewrite_ms))
@@ -166,7 +166,7 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
 
 
 def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
-    """Retry to restore the previous file. After the last retry the withdrawn file is treated like any other file."""
+    """Try again to restore the previous file. After the last retry the withdrawn file is treated like any other file."""
     void = s.changes.withdrawn
     if void is None or now < void.until or s.local_file.file != void.config or s.local_file.busy:
         return
@@ -226,9 +226,9 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
 def _swap_priorities(s: ConfigurationScope) -> None:
     """After a takeover, give the new master the highest priority, unless its service fails to start."""
     if s.elected.first == s.me:
-        return  # the first master after a start is no takeover: nodes with a higher priority are only late
+        return  # the first election after a start is not a takeover: nodes with a higher priority are only late
     if s.duties.service_fails:
-        return  # a node that returns may be able to run it
+        return  # a node that returns may be able to run the service
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:

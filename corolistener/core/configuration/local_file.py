@@ -22,25 +22,25 @@ RESTAMP_AGAIN_MS = 30_000
 
 
 class Meaning(Enum):
-    """What the master does, because of the corosync.conf on its own disk."""
+    """The master's next step, which depends on the corosync.conf on its own disk."""
 
     IN_FORCE = "nothing"
-    """It is the file in force, and no member has a newer file or another file of this version."""
+    """The master's file is in force, and no member has a newer file or another file of this version."""
     NEXT = "offer it"
-    """It is newer than the file in force, so it becomes the file of all members."""
+    """The master's file is newer than the file in force, so it becomes the file of all members."""
     DIVERGED = "offer it anew"
-    """Its content becomes the file of all members, but under a new version. Either the versions do not show which file is
-    newer, or this node cannot have the newer one."""
+    """The master's file becomes the file of all members, but under a new version. Either the versions do not show which file is
+    newer, or this node cannot get the newer file."""
     OUTDATED = "wait"
-    """Another file replaces it first: this node fetches a newer one, or restores the one before a withdrawn one."""
+    """The master's file must be replaced first: the master fetches a newer file, or undoes a withdrawn change."""
 
 
 def meaning(
     file: ConfigId, in_force: ConfigId, files: Collection[ConfigId], withdrawn: ConfigId | None, failed: bool
 ) -> Meaning:
-    """Return what the master's own `file` means. tests/tables/files.txt shows all cases.
+    """Return the next step for the master's own `file`. tests/tables/files.txt shows all cases.
 
-    `files`: those of all members. `withdrawn`: a file that must not come back. `failed`: this node could not store a newer
+    `files`: the files of all members. `withdrawn`: a file that must not come back. `failed`: this node could not store a newer
     file."""
     newest = max(files, default=in_force)
     if file.version > in_force.version:
@@ -56,11 +56,12 @@ def meaning(
 
 @dataclass(slots=True)
 class LocalFile:
-    """`file` is the id of the file on disk, `cluster` its parsed content, `target` the file that should be there.
+    """This node's corosync.conf. `file` is the id of the file on disk, `cluster` its parsed content, `target` the file that
+    should be there.
 
-    `running`: the version that corosync runs with; 0 if unknown. `told`: what the other members know. `writing`: the file that
-    is being written. `serving`: the file whose text this node is sending. `alone`: the action that prepares a change without a
-    master. `reload_alone`: corosync must reload after that change.
+    `running`: the version that corosync runs with; 0 if unknown. `told`: the last report to the other members. `writing`: the
+    file that is being written. `serving`: the file whose text this node is sending. `alone`: the action that prepares a change
+    without a master. `reload_alone`: corosync must reload after that change.
     """
 
     me: NodeId
@@ -87,7 +88,7 @@ class LocalFile:
 
     @property
     def busy(self) -> bool:
-        """The file is being written. Its content is known only after the write has ended."""
+        """True while the file is being written. Its content is known only after the write has ended."""
         return self.install is not None or self.withdraw is not None
 
     def loaded(self, version: int) -> None:

@@ -1,4 +1,4 @@
-"""The data that the room `configuration` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `configuration` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -10,7 +10,7 @@ from corolistener.core.fencing.scope import FencingScope
 
 @dataclass(slots=True, kw_only=True)
 class ConfigurationScope(FencingScope):
-    """Adds corosync.conf and its changes."""
+    """The data that `configuration` can access: `FencingScope`, plus corosync.conf and its changes."""
 
     in_force: InForce
     changes: Changes = field(default_factory=Changes)

@@ -65,7 +65,7 @@ class Request:
 
     @property
     def may_cost_nodes(self) -> bool:
-        """Whether an operator's change may break the ring. Name, priority and replication of a node cannot."""
+        """Whether this is an operator's change that may break the ring. Edits of name, priority or replication cannot."""
         return self.operators and self.cause is not Cause.NODE_EDITED and not self.harmless
 
 
@@ -75,7 +75,7 @@ class Transaction:
 
     stage: Stage = Stage.IDLE
     here: str = ""
-    """The name of this node, for operators at other nodes."""
+    """The name of this node. It appears in error messages for operators at other nodes."""
     request: Request | None = None
     base: ConfigId = ConfigId()
     cluster: Cluster | None = None
@@ -84,7 +84,7 @@ class Transaction:
     """The members when the offer was made. The master waits for their answers."""
     refusals: dict[NodeId, str] = field(default_factory=dict)
     refused: bool = False
-    """A member's corosync would not start with the file. Then an operator's change is withdrawn, whatever a majority says."""
+    """A member's corosync would not start with the file. An operator's change is then withdrawn, even if a majority has it."""
     deadline: Instant = Instant(0)
     reloads: int = 0
     failures: int = 0
@@ -134,7 +134,7 @@ class Transaction:
     def settle(
         self, files: Mapping[NodeId, ConfigId], local_file: LocalFile, quorum: Quorum, now: Instant, timing: Timing, out: Out
     ) -> None:
-        """Continue when the master's disk has the text, and again when each member has answered or the time is over."""
+        """Advance the transaction when the master has stored the text, and when all members have answered or timed out."""
         if self.stage is Stage.INSTALLING and not local_file.busy:
             self._installed(files, local_file, now, timing, out)
         if self.stage is Stage.ENDING and now >= self.deadline:

@@ -13,7 +13,7 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 WHY_MOST = 300
-"""Maximum length, in characters, of an agent's last words that are sent to the members."""
+"""Maximum length, in characters, of a fence agent's error message that is sent to the members."""
 
 
 def proceed(s: FencingScope, now: Instant) -> None:
@@ -108,7 +108,7 @@ def fenced(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
 
 
 def unfenced(s: FencingScope) -> tuple[tuple[NodeId, str], ...]:
-    """Return the lost nodes that this node's agents could not switch off, with the last words of the agents."""
+    """Return the lost nodes that this node's agents could not switch off, with the error messages of the agents."""
     return tuple((node, each.why[-WHY_MOST:]) for node, each in sorted(s.fencing.attempts.items()) if each.why)
 
 
@@ -118,7 +118,7 @@ def resisting(s: FencingScope) -> set[NodeId]:
 
 
 def last_words(s: FencingScope, node: NodeId) -> str:
-    """Return what a fence agent of any member has last said about this lost node, with the member's name; '' for nothing."""
+    """Return a fence agent's last error about this lost node, with the name of the member that ran it; '' without an error."""
     told = ((member, why) for member, peer in sorted(s.group.peers.items()) for lost, why in peer.unfenced if lost == node)
     return next((f"{presence.called(s, member)}: {why}" for member, why in told), "")
 

@@ -15,7 +15,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def outdated(s: FencingScope, node: NodeId) -> list[Report]:
-    """Return the node's instances of VMs placed elsewhere, except suspended rogue ones: those are not ours to destroy."""
+    """Return the node's instances of VMs that are placed elsewhere. Omit suspended rogue instances: they belong to users."""
     instances, rows = s.group.peers[node].inventory.instances, s.replica.ledger.placements
     placed = [(each, rows[each.vm.name]) for each in instances if each.vm.name in rows]
     return [each for each, row in placed if node not in row.holders and not (each.rogue and each.state is VmState.SUSPENDED)]
@@ -24,7 +24,7 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
 def may_be_ended(s: FencingScope, node: NodeId) -> bool:
     """Return whether the others have quorum without `node`, and no fence agent or operator (maintenance) works on it.
 
-    Of two nodes only the lower id may remove the other, as in cman (docs/cman.md).
+    In a cluster of two nodes, only the node with the lower id may remove the other, as in cman (docs/cman.md).
     """
     if len(s.in_force.nodes) == 2 and node == min(entry.id for entry in s.in_force.nodes):
         return False

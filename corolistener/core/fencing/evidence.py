@@ -1,4 +1,4 @@
-"""Proofs about lost nodes: what counts, from when on, and what this node knows. Rules: safety.md, "The argument", 5."""
+"""This node's evidence about lost nodes, and when the evidence becomes a proof. Rules: safety.md, "The argument", 5."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 @dataclass(slots=True)
 class Attempt:
     """A fence agent that works on one boot of a node, or waits for a retry. `done_at`: when it reported that the node is off.
-    `spared`: it was told to stop. `why`: how the last attempt failed, '' before that."""
+    `spared`: it was told to stop. `why`: how the last attempt failed, '' if no attempt has failed."""
 
     boot: str
     ticket: Ticket | None = None
@@ -35,11 +35,11 @@ class Awaited:
 
 @dataclass(slots=True)
 class Fencing:
-    """What this node knows about lost nodes. `gone`: since when each is out of sight. `alive`: nodes whose daemon was present
-    when they were lost. `spared`: nodes that may be restarting corosync, and until when no agent is used on them. `evidence`:
-    what may become a proof. `attempts`: the fence agents that this node uses. `met`: nodes that a member has seen since the
-    cluster started. `awaited`: nodes that no member has seen (core/fencing/start_grace). `linked`: nodes that a knet link
-    reaches."""
+    """This node's knowledge about lost nodes. `gone`: since when each node is unreachable. `alive`: nodes whose daemon was
+    present when they were lost. `spared`: nodes that may be restarting corosync, and until when no agent is used on them.
+    `evidence`: observations that may become a proof. `attempts`: the fence agents that this node uses. `met`: nodes that a
+    member has seen since the cluster started. `awaited`: nodes that no member has seen (core/fencing/start_grace). `linked`:
+    nodes that a knet link reaches."""
 
     gone: dict[NodeId, Instant] = field(default_factory=dict)
     alive: set[NodeId] = field(default_factory=set)
@@ -52,11 +52,11 @@ class Fencing:
     requested: set[NodeId] = field(default_factory=set)
     """Lost nodes whose fence agents an operator wants to use."""
     unreconciled: dict[NodeId, Instant] = field(default_factory=dict)
-    """Members with outdated instances, and since when the master has counted their time to destroy them."""
+    """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
 
     @property
     def missed(self) -> bool:
-        """Something is recorded about lost nodes."""
+        """True if an absence or evidence is recorded for any node."""
         return bool(self.gone or self.evidence)
 
     def request(self, node: NodeId) -> None:
@@ -102,7 +102,7 @@ def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
 def _expected(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
 ) -> Iterator[tuple[Instant, Proven]]:
-    """Yield the accepted proofs about the newest known boot of a node, each with the time from which it counts."""
+    """Yield the accepted proofs about the newest known boot of a node, each with the time from which it is valid."""
     if node not in fencing.gone:
         return
     seen = fencing.evidence.get(node)
@@ -119,12 +119,12 @@ def _expected(
 def proof(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing, now: Instant
 ) -> Proven | None:
-    """Return the first proof about a node that counts now, or None."""
+    """Return the first proof about a node that is valid now, or None."""
     return next((found for at, found in _expected(node, known, fencing, accepted, exclusive, timing) if now >= at), None)
 
 
 def proof_due(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
 ) -> Instant | None:
-    """Return when the first proof about a node counts; None if no proof is expected."""
+    """Return when the first proof about a node becomes valid; None if no proof is expected."""
     return min((at for at, _ in _expected(node, known, fencing, accepted, exclusive, timing)), default=None)

@@ -1,28 +1,28 @@
 """The kinds of proof that a lost node runs nothing. Each is a class; KINDS lists them. Rules: safety.md, "The argument", 5.
 
-A new kind needs its word in `ProofKind` and a class here. If it depends on an observation, a room must also put that into
-`Fencing.evidence`. An older member stores a proof of an unknown kind and believes it (decisions/0018)."""
+A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also put the
+observation into `Fencing.evidence`. An older member stores a proof of an unknown kind and believes it (decisions/0018)."""
 
 from corolistener.core.model.config import Care, ProofKind, Timing
 from corolistener.core.model.rows import Known
 
 
 class Proof:
-    """A kind of proof. By default it needs an observation, and counts as soon as the observation is made."""
+    """A kind of proof. By default it needs an observation, and is valid as soon as the observation is made."""
 
     kind: ProofKind
     needs_clock = False
     """The lost node measures the time itself. That proves nothing if the node's clock can stop (safety.md, rule 19)."""
     needs_daemon = False
-    """The lost node's daemon does the work. It must have been alive at the loss, and no VM may arrive there after it."""
+    """The lost node's daemon suspends the VMs. It must have been alive at the loss, and no VM may arrive there afterwards."""
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
-        """Return how long after the loss of a node time alone proves it; None: never. The lost node uses the same deadline to
-        give up its suspended instances (decisions/0010)."""
+        """Return how many ms after the loss of a node this proof is valid without an observation; None if never. The lost node
+        uses the same deadline to give up its suspended instances (decisions/0010)."""
         return None
 
     def delay_ms(self, known: Known) -> int:
-        """Return how long after the loss of a node an observation counts at the earliest."""
+        """Return how many ms must pass after the loss of a node before an observation is a valid proof."""
         return 0
 
 
@@ -59,8 +59,8 @@ class BySuspension(Proof):
 
 
 class ByOperator(Proof):
-    """An operator confirms that the node is off. Operators may confirm the wrong machine, or confirm too early. So this counts
-    only when a node with a working daemon would have released everything by itself."""
+    """An operator confirms that the node is off. Operators may confirm the wrong machine, or confirm too early. So the proof is
+    valid only when a node with a working daemon would have released everything by itself."""
 
     kind = ProofKind.OPERATOR
 
@@ -69,12 +69,12 @@ class ByOperator(Proof):
 
 
 KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), BySuspension(), ByOperator())}
-"""If several deadlines have passed, the ledger gets the first of these kinds."""
+"""All kinds of proof. If the deadlines of several kinds have passed, the ledger records the kind that is listed first."""
 
 
 def accepted(care: Care, weak: str, incoming: bool = False) -> tuple[ProofKind, ...]:
-    """Return the kinds in the settings that count about a node. `weak`: why its clock can stop, or ''. `incoming`: a VM is
-    moving to it."""
+    """Return the configured kinds of proof that are valid for a node. `weak`: why the node's clock can stop, or ''. `incoming`:
+    a VM is moving to the node."""
     stops = bool(weak) and not care.weak_watchdogs
     listed = (KINDS[kind] for kind in care.proofs)
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))

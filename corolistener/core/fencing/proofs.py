@@ -29,7 +29,7 @@ def owed(s: FencingScope) -> tuple[NodeId, ...]:
 
 
 def count_absence(s: FencingScope, now: Instant) -> None:
-    """Record since when each absent node with VMs is out of sight. Only a member of the primary view can know that."""
+    """Record since when each absent node with VMs is unreachable. Only a member of the primary view can know that."""
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
             s.fencing.returned(node)
@@ -60,12 +60,13 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
 
 
 def announced(s: FencingScope, node: NodeId) -> Known:
-    """Return what a node has announced. If the ledger does not know the node, assume this node's times and no boot id."""
+    """Return a node's announcement. If the ledger does not know the node, assume this node's times and no boot id."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
 
 
 def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
-    """Return the kinds of proof that count about this lost node. Only an operator can prove a node that announced nothing."""
+    """Return the valid kinds of proof for this lost node. If the node has announced nothing, only an operator's confirmation is
+    valid."""
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.care.proofs if kind is ProofKind.OPERATOR)
     return kinds.accepted(s.config.care, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
@@ -102,8 +103,8 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
-    """Record a graceful leave as evidence that the node runs nothing. It counts only if the node has reported all of its
-    instances, all of them are suspended, and no VM may be on its way to the node."""
+    """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
+    of its instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
     if peer is not None and not member_reports.incoming(s, sender) and _at_rest(s, sender, peer.inventory):
         s.fencing.evidence[sender] = Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}")

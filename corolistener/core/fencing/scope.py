@@ -1,4 +1,4 @@
-"""The data that the room `fencing` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `fencing` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -8,6 +8,6 @@ from corolistener.core.ledger.scope import LedgerScope
 
 @dataclass(slots=True, kw_only=True)
 class FencingScope(LedgerScope):
-    """Adds what this node knows about lost nodes."""
+    """The data that `fencing` can access: `LedgerScope`, plus this node's knowledge about lost nodes."""
 
     fencing: Fencing = field(default_factory=Fencing)

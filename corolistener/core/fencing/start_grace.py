@@ -20,7 +20,7 @@ LIVES_MOST = 5
 
 
 def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
-    """Start or extend the wait for each node in `owed` that was not met. The caller must have a lease."""
+    """Start or extend the wait for each node in `owed` that no member has seen. The caller must have a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
         if node in fencing.met:

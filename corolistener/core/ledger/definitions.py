@@ -107,11 +107,11 @@ class DefinitionStore:
         return {key for key in keys if not any(key in some for some in there)}
 
     def named(self, keys: Iterable[Key]) -> None:
-        """Mark definitions that rows name as missing if this node does not have them."""
+        """Record as missing the definitions that ledger rows refer to and that this node does not have."""
         self.missing |= self.absent(keys)
 
     def _work(self, out: Out) -> None:
-        """Write the next texts to the disk. This node's own texts come first, because the others wait for them."""
+        """Write the next texts to the disk. This node's own texts come first, because the other members wait for them."""
         if not self.unwritten or self.writing:
             return
         together = [key for key in self.unwritten if key not in self.alone] if self.alone else list(self.unwritten)
@@ -152,7 +152,7 @@ class DefinitionStore:
         return False
 
     def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
-        """Handle a failed write. If it had several texts, one may be the cause: each is retried alone, at once."""
+        """Handle a failed write. If it had several texts, retry each text separately at once, because one may be the cause."""
         self.alone.update(map(key_of, texts))
         if len(texts) > 1:
             self.unwritten.update({key_of(each): each for each in texts})

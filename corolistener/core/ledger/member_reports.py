@@ -1,4 +1,4 @@
-"""This module decides what members' reports about their VMs prove."""
+"""Functions that draw conclusions from the members' reports about their VMs."""
 
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.reports import Report
@@ -27,7 +27,7 @@ def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:
 
 
 def complete(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the member reports every instance on it. A member without a hypervisor and without rows has none."""
+    """Return True if the member reports all its instances. A member without a hypervisor and without rows has no instances."""
     peer = s.group.peers[node]
     return peer.inventory.complete or not (peer.hypervisor or s.replica.ledger.at.get(node))
 
@@ -50,7 +50,7 @@ def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
 
 
 def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
-    """Return True if the node has nothing of the VM: by its own report, or because it is in `lost` (proven to run nothing)."""
+    """Return True if the node has no instance of the VM: it has reported that, or it is in `lost` (proven to run nothing)."""
     return node in lost or released(s, row, node)
 
 

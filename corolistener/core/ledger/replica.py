@@ -27,7 +27,7 @@ class Replica:
     proposing: bool = False
     """This node's change is in flight."""
     concerned: int = 0
-    """Change counter: new terms, and changed rows of VMs that are here or belong here."""
+    """A counter that increases with each new term, and when the row of a VM that is or belongs on this node changes."""
     unshelved: set[VmName] = field(default_factory=set)
     """VMs whose rows have changed since this node last checked whether it has their definitions."""
     stored: Version = Version()
@@ -36,16 +36,16 @@ class Replica:
     doubt: str = ""
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
     trusted: bool = False
-    """An operator has requested to open the ledger with what the members of this view have."""
+    """An operator has requested to open the ledger with the replicas of the members of this view."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
-    """The definitions that unwritten rows name."""
+    """The definitions that unwritten rows refer to."""
     texts_first: bool = False
     """The unwritten rows wait, because definitions that they name must be written first."""
     new_texts: set[tuple[VmName, str]] = field(default_factory=set)
     """Definitions that changes of the master named for the first time, and that this node may not have received."""
     texts_until: Instant | None = None
-    """How long the unwritten rows wait for `new_texts`."""
+    """The time until which the unwritten rows wait for `new_texts`."""
     blank: bool = False
     """The disk had no ledger when this process started."""
     whole: bool = False
@@ -85,9 +85,9 @@ class Replica:
 
 
 def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bool] = lambda row, node: False) -> str:
-    """Return why this change is not allowed, or ''. `released`: the member reports no instance and will create none.
-    A VM may move to another node only with a higher generation. Each node that may have the VM's memory and loses the VM must
-    be proven off, or must have `released` it. While a VM stays frozen, only a proof counts, except in a panic."""
+    """Return why this change is not allowed, or ''. `released`: the member reports no instance and will create none. A VM may
+    move to another node only with a higher generation. Each node that may have the VM's memory and loses the VM must be proven
+    off, or must have `released` it. While a VM stays frozen, only a proof is accepted, except in a panic."""
     after = Ledger(known=dict(ledger.known), proofs=dict(ledger.proofs))
     after.take(Rows(known=rows.known, proven=rows.proven, voided=rows.voided))
     for each in rows.placed:

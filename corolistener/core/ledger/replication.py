@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 NOTHING = Version()
 TEXTS_MS = 3000
-"""How long rows wait for new definitions. A request is answered within milliseconds. It is sent again after 2 s."""
+"""How long a ledger write waits for new definitions (ms). A request for them takes milliseconds, and is retried after 2 s."""
 
 
 def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
@@ -95,7 +95,7 @@ def corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
 
 
 def messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
-    """Allow a lost opening or change to be sent again, and send lost definitions again."""
+    """Allow a lost `Term` or `Append` to be sent again, and send lost definitions again."""
     s.replica.opening, s.replica.proposing = None, False
     s.definitions.lost()
 
@@ -110,7 +110,7 @@ def is_committed(s: LedgerScope, name: VmName, upto: int) -> bool:
     return upto >= s.replica.changed.get(name, 0)
 
 
-# -- delivered
+# -- delivered messages
 
 
 def heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
@@ -188,12 +188,12 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
     return True
 
 
-# -- sent and written
+# -- sending and writing
 
 
 def propose(s: LedgerScope, rows: Rows) -> None:
-    """Send the master's next change; only one is in flight at a time. The first change marks the ledger as owned.
-    It follows a committed term, so every later majority knows that term and its owner."""
+    """Send the master's next change; only one is in flight at a time. The first change marks the ledger as owned. That change
+    follows a committed term, so every later majority knows that term and its owner."""
     s.replica.proposing = True
     if not s.replica.ledger.owned:
         rows = replace(rows, cluster=s.replica.ledger.cluster, owned=True)
@@ -268,7 +268,7 @@ def _texts_come(s: LedgerScope, now: Instant) -> bool:
     """Return whether to wait for definitions that rows name for the first time.
 
     A member that has just joined did not receive them. If it acknowledged such a row at once, the row could be committed while
-    only the VM's own node has the definition. If that node was then lost, nobody could start the VM.
+    only the VM's own node has the definition. If that node was then lost, no node could start the VM.
     """
     replica = s.replica
     replica.new_texts = s.definitions.absent(replica.new_texts)

@@ -1,4 +1,4 @@
-"""The data that the room `ledger` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `ledger` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -9,7 +9,7 @@ from corolistener.core.membership.scope import MembershipScope
 
 @dataclass(slots=True, kw_only=True)
 class LedgerScope(MembershipScope):
-    """Adds the ledger and the definitions of VMs. Placement reads this too: it has no data of its own."""
+    """The data that `ledger` and `placement` can access: `MembershipScope`, plus the ledger and the definitions of VMs."""
 
     replica: Replica = field(default_factory=Replica)
     definitions: DefinitionStore = field(default_factory=DefinitionStore)

@@ -5,7 +5,7 @@ older state. If a node's disk did so, the node is *doubted*. There are two ways 
 
 - The node reports it: the marks in its file do not match (effects/memory_file), so the file was restored or copied.
 - Another member remembers that the node announced a newer version than it has now. Each node stores the versions that the
-  others announced (`Keeping.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
+  others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
 
 From its first term on, a ledger names its owner (`Ledger.cluster`). A machine from another cluster with the same name, ids and
 addresses has an intact file, maybe with a higher version. Members whose ledger has another owner than the most common one are
@@ -42,7 +42,7 @@ Enough = Callable[[LedgerScope, Collection[NodeId]], bool]
 
 
 def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
-    """Return the versions that other nodes have stored, for the Hello. Grouped by version, because most nodes have the same."""
+    """Return the versions that other nodes have stored, for the Hello. Nodes are grouped by version, because most share one."""
     nodes = defaultdict[Version, list[NodeId]](list)
     for node, version in s.replica.heard.items():
         nodes[version].append(node)
@@ -50,8 +50,8 @@ def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
 
 
 def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
-    """Log the doubted members of a new view. A doubted node remembers its doubt until it has received the whole ledger.
-    A stranger does not, because it is a stranger only among these members."""
+    """Log the doubted members of a new view. A doubted node remembers its doubt until it has received the whole ledger. A
+    member whose ledger has another owner does not remember the doubt, because it applies only among these members."""
     aliens = _strangers(s)
     for node in s.group.present:
         why = s.group.peers[node].doubt
@@ -62,8 +62,8 @@ def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def versions(s: LedgerScope) -> dict[NodeId, Version]:
-    """Return the ledger version of each member, `NOTHING` for a doubted member.
-    If an operator has requested to open the ledger, only strangers get `NOTHING`."""
+    """Return the ledger version of each member, `NOTHING` for a doubted member. If an operator has requested to open the
+    ledger, only members whose ledger has another owner get `NOTHING`."""
     peers, trusted = s.group.peers, s.replica.trusted
     aliens = _strangers(s)
     believed = {node for node in s.group.present if node not in aliens and (trusted or not peers[node].doubt)}
@@ -91,7 +91,7 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
 
 def _begun_only(s: LedgerScope) -> bool:
     """Return True if all nodes are present and no ledger has ever had a change, only a first term that did not reach all nodes.
-    No other node can know more, so a node without a ledger counts too."""
+    No other node can know more, so a node without a ledger is a witness too."""
     present, peers = set(s.group.present), s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
     all_here = listed <= present and all(whole.nodes <= present for whole in s.quorum.wholes)
@@ -104,7 +104,7 @@ def _strangers(s: LedgerScope) -> dict[NodeId, str]:
 
 
 def _new(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the member was never in a view with this ledger: the ledger's `known` rows name all that were."""
+    """Return True if the member was never in a view with this ledger: the ledger's `known` rows list all such nodes."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
 
 
@@ -127,7 +127,7 @@ def asked(s: LedgerScope, event: LedgerAsked, enough: Enough, told: Enough) -> N
 
 
 def ordered(s: LedgerScope, message: OpenLedger) -> None:
-    """Apply the operator request. It counts only in the ring in which it was made, and only until the view changes."""
+    """Apply an operator's request to open the ledger. It is valid only in its own ring, and only until the view changes."""
     if message.ring == s.group.ring and s.group.settled and not s.replica.open:
         s.replica.trusted = True
         s.out.note(NoteCode.LEDGER_FORCED, by=message.by)

@@ -18,7 +18,7 @@ WHY_MOST = 200
 
 
 def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
-    """Record the newest probe. A problem in a process's first probe counts at once: no restart may make a node eligible."""
+    """Record a probe. A problem in a process's first probe applies at once: a restart must not make a node eligible."""
     ability, why = s.ability, "; ".join(event.problems)[:WHY_MOST]
     if not ability.looked and why:
         ability.unable = why
@@ -45,7 +45,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
 
 
 def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
-    """Record that a member cannot take the duties of a master, or can take them again, and what its fence agents say."""
+    """Record whether a member can take the duties of a master, and the errors of its fence agents."""
     if s.group.able(sender, message.why, message.unfenced) and message.why:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 

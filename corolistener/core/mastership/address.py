@@ -11,7 +11,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant
 
 REMEMBERED_MS = 24 * 3_600_000
-"""An administrator must still see in the morning that another program added the cloud IP in the night."""
+"""How long the status shows that another program added the cloud IP (ms). An administrator must still see it the next day."""
 
 
 def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant) -> None:
@@ -35,7 +35,7 @@ def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame 
 
 
 def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
-    """Yield the devices on which other programs have put the cloud IP lately: (device, number of times, ms since the last)."""
+    """Yield (device, number of times, ms since the last time) for each device on which other programs recently put the IP."""
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last

@@ -1,4 +1,5 @@
-"""Relocation by the manager (`[service] relocate`): the master reports the VMs of proven nodes to a hook, and plans nothing.
+"""Relocation by the manager (`[service] relocate`): the master reports the VMs of nodes that are proven off to a hook, and
+plans nothing.
 
 The manager only chooses nodes. It starts each VM with an operator's request, which the master checks like any other.
 The hook's outcome changes nothing: it is called again, by any master, as long as the ledger has such VMs (decisions/0037)."""
@@ -16,7 +17,7 @@ from corolistener.ids import Instant, Ticket
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Call the hook while the manager runs here: at once for VMs that it has not got yet, else after a pause that grows."""
+    """Call the hook `relocate` while the manager runs here: at once if there are new VMs to report, else after a back-off."""
     delegation, service = s.delegation, s.duties.service
     if not s.config.serving.relocates or delegation.ticket is not None:
         return
@@ -24,7 +25,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         delegation.reported = frozenset()
         return
     if not s.replica.open or replication.committed(s) < s.replica.version.index:
-        return  # a proof counts when it is committed
+        return  # a proof is valid only when it is committed
     owed = _owed(s)
     before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)
     if not delegation.reported <= before:

@@ -1,4 +1,4 @@
-"""Differences between members in settings that members rely on from each other.
+"""Finds differences between members in the settings that other members rely on.
 
 Rule: safety.md, "Rules that attacks on the running system added", 2.
 
@@ -12,12 +12,13 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import NodeId
 
 DEFAULT = "default"
-"""Shown for a setting that a node does not report because the setting has its default value."""
+"""The text that is shown for a setting that a node does not report because the setting has its default value."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """`setting`: `table.key`, or `version` for the program's. `here`: value on this node. `there`: value on `node`."""
+    """A setting that differs between this node (`here`) and `node` (`there`). `setting`: `table.key`, or `version` for the
+    version of the program."""
 
     node: NodeId
     setting: str

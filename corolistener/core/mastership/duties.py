@@ -14,8 +14,9 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, Ticket
 
 AT_ONCE, CALM_MS, LONGEST_PAUSE = 5, 10_000, 16
-"""What another program undoes is corrected at once 5 times. Then there are pauses, up to 16 times `retry_first_ms`, until the
-program has done nothing for 10 s. Otherwise two programs that undo each other's work would use a whole processor."""
+"""Limits for correcting changes that another program makes to a duty. The first 5 corrections are immediate. Later corrections
+have a back-off of up to 16 times `retry_first_ms`, until the program has changed nothing for 10 s. Otherwise two programs that
+undo each other's work would use a whole processor."""
 
 
 class DutyName(Enum):
@@ -32,7 +33,7 @@ class DutyName(Enum):
 class Duty:
     """One duty of a master. `had` None: unknown, for example while an action is in flight or after it failed. `found`: a former
     process of this boot left it held, and one more action must verify it. `undone`: another program disturbed it during an
-    action. `hard`: the newest action kills the service instead of stopping it in order."""
+    action. `hard`: the newest action kills the service instead of stopping it cleanly."""
 
     name: DutyName
     had: bool | None = False
@@ -80,21 +81,21 @@ class Duty:
 
     @property
     def keeps(self) -> bool:
-        """The duty is held or being taken. It is then kept, even if the conditions for taking it are no longer met."""
+        """True if the duty is held or being taken. It is then kept, even if the conditions for taking it are no longer met."""
         return self.had is True or (self.ticket is not None and self.toward)
 
     @property
     def attempted(self) -> bool:
-        """The duty is held, or was tried and is being retried."""
+        """True if the duty is held, or was tried and is being retried."""
         return self.had is True or (self.tried and self.toward)
 
     @property
     def maybe(self) -> bool:
-        """The duty may be held, and no action releases it yet."""
+        """True if the duty may be held, and no action releases it yet."""
         return self.had is not False and (self.ticket is None or self.toward)
 
     def disturbed(self, given: bool, now: Instant, timing: Timing) -> None:
-        """Record that another program took the duty away from this node, or `given`: gave it to this node.
+        """Record that another program took the duty away from this node, or (if `given`) gave it to this node.
 
         This is corrected at once, or when the action in flight has ended. See AT_ONCE for repetitions.
         """
@@ -107,7 +108,7 @@ class Duty:
             self.undone = self.undone or given or self.toward
 
     def doubt(self) -> None:
-        """Record that something may be held after all, so that it is released."""
+        """Mark the state of a released duty as unknown, so that the duty is released again."""
         if self.ticket is None and self.had is False:
             self.had = None
 
@@ -127,7 +128,7 @@ class Duties:
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
 
     def adopt(self, found: Found, out: Out) -> None:
-        """Adopt what a former process of this boot still holds. It stays as it is until a view decides which node may hold it.
+        """Adopt the duties that a former process of this boot left held. They stay until a view decides which node holds them.
 
         If the service lock is held, the database was taken. If the service does not run then, it may be starting.
         """
@@ -158,8 +159,8 @@ class Duties:
 
     @property
     def nothing_serves(self) -> bool:
-        """Nothing is held that prevents another node from being master. A lock file on a read-only file system cannot be
-        removed, but it affects only this node. Its removal is retried, and no other node waits for it."""
+        """True if nothing is held that prevents another node from being master. A lock file on a read-only file system cannot
+        be removed, but it affects only this node. Its removal is retried, and no other node waits for it."""
         locks = (self.service_lock, self.relocated_lock)
         stuck = [lock for lock in locks if not lock.toward and lock.failures]
         return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible())
@@ -167,8 +168,8 @@ class Duties:
     def taken(self, addressed: bool) -> bool:
         """Return whether each duty is held, or was tried and is being retried. Then the steps that follow may start.
 
-        After the address, each duty waits for the one before it. So a service that cannot start must not hold up what does not
-        need it: changes of corosync.conf, and nodes that return.
+        After the address, each duty waits for the one before it. So a service that cannot start must not delay work that does
+        not need it: changes of corosync.conf, and the readmission of nodes.
         """
         if addressed and not self.address.attempted:
             return False

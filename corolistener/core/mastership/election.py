@@ -70,8 +70,9 @@ def elect(
 ) -> NodeId | None:
     """Return the master among `candidates`, or None if none is eligible. `returning`: nodes whose daemons are being restarted.
 
-    If no member is able to hold the master's duties, the one with the best rank becomes master anyway. If none of them has the
-    agreed file, the newest file counts: otherwise a file edited by hand could leave the cluster without a master to repair it.
+    If no member is able to hold the master's duties, the member with the best rank becomes master anyway. If none of them has
+    the agreed file, the newest file is accepted: otherwise a file edited by hand could leave the cluster without a master to
+    repair it.
     """
     candidates = tuple(candidates)
     replicated = has_replica(candidates, agreed, database, returning)

@@ -113,7 +113,7 @@ def here(s: MastershipScope) -> bool:
 
 
 def over(s: MastershipScope, node: NodeId, now: Instant) -> bool:
-    """Return whether a node can no longer run the service: it is out of sight, and a proof exists or the wait is over."""
+    """Return whether a node can no longer run the service: it is unreachable, and a proof exists or the wait is over."""
     since = s.holders.possible[node]
     if since is None:
         return False
@@ -121,14 +121,14 @@ def over(s: MastershipScope, node: NodeId, now: Instant) -> bool:
 
 
 def vacated(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
-    """Return when a node that is out of sight since `since` has released the service. The longer time counts: the one from this
-    node's settings, or the one that the other node announced."""
+    """Return when a node that is unreachable since `since` has released the service. The wait is the longer of two times: this
+    node's setting, and the other node's announcement."""
     known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.vacated_ms
     return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
 
 
 def waits(s: MastershipScope) -> list[Instant]:
-    """Return when the waits for former masters end, and when a reminder about an unattended one is due."""
+    """Return when the waits for former masters end, and when a reminder about an missing proof is due."""
     out = {node: since for node, since in s.holders.possible.items() if since is not None and node != s.me}
     remind_ms = proofs.REMIND_MS
     at = [Instant(out[n] + ((s.pace.last_step - out[n]) // remind_ms + 1) * remind_ms) for n in s.holders.unattended & set(out)]
@@ -199,7 +199,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
         return
     clear, addressed = cleared(s, now), s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.maybe:
-        s.duties.service.doubt()  # the service may not have been started yet, but its stop also ends the primary
+        s.duties.service.doubt()  # stop the service even if it never started: that also stops the primary database
     planned = s.lease.valid(now) and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
     service_limits.bound(s, planned, now)
     wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
@@ -257,7 +257,7 @@ def _take_up(s: MastershipScope, duty: Duty, wish: bool, now: Instant) -> None:
 
 
 def say(s: MastershipScope, now: Instant) -> None:
-    """Send what other members wait for: duties were released, a returned node is readmitted, or this node leaves."""
+    """Send the messages that other members wait for: `Released` (duties), `Verdict` (readmission) or `Farewell` (leave)."""
     held = not s.duties.nothing_serves
     if s.mode is Mode.LEAVING:
         still = not held and (watchdog.suspended(s) or watchdog.spared(s, now)) and not image_locks.leaves_locks(s)
@@ -319,7 +319,7 @@ def _leave(s: MastershipScope, now: Instant) -> None:
 
 
 def forget(s: MastershipScope, now: Instant) -> None:
-    """Remove nodes that can no longer run the service. Only a member of the primary view can know that."""
+    """Remove possible holders that can no longer run the service. Only a member of the primary view can know that."""
     if s.quorate and s.standing.epoch == s.group.line:
         for node in [node for node in s.holders.possible if node != s.me and over(s, node, now)]:
             del s.holders.possible[node]

@@ -34,14 +34,14 @@ def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
 
 
 def _need_proofs(s: MastershipScope) -> None:
-    """With a database, treat all possible holders that are out of sight as unattended. A primary is promoted only after a proof
-    that the former one runs no more: elapsed time is not enough, because its clients may still write to it."""
+    """With a database, treat all possible holders that are unreachable as unattended. A primary is promoted only after a proof
+    that the former primary has stopped: elapsed time is not enough, because its clients may still write to it."""
     if s.config.serving.promotes:
         s.holders.unattended |= {node for node, since in s.holders.possible.items() if since is not None and node != s.me}
 
 
 def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
-    """Remove a node that no longer runs the service."""
+    """Remove a node from the possible holders, because it no longer runs the service."""
     s.holders.unattended.discard(fact.node)
     if s.holders.possible.pop(fact.node, 0) != 0:
         s.holders.former = fact.node
@@ -68,7 +68,7 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def _claims(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
-    """Return since when each possible holder is out of sight: None if reachable, now if this node did not see the loss."""
+    """Return since when each possible holder is unreachable: None if reachable, `now` if this node did not see the loss."""
     saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
     claims: dict[NodeId, Instant | None] = {}
     for node in sorted(formed.claims):

@@ -1,4 +1,4 @@
-"""Data of mastership: who is master, which nodes may still run the service, and what this node does in its role."""
+"""Data of mastership: the elected master, the nodes that may still run the service, and this node's role."""
 
 from dataclasses import dataclass, field
 
@@ -30,14 +30,14 @@ class Holders:
     """Possible holders: nodes where the service may still run (core/mastership/possible_holders)."""
 
     possible: dict[NodeId, Instant | None] = field(default_factory=dict)
-    """Since when each of them is out of sight; None: it can be asked."""
+    """The time since which each possible holder is unreachable; None if it is reachable."""
     unattended: set[NodeId] = field(default_factory=set)
-    """Those that only a proof clears: no daemon there could stop the service, when they were lost or now. With a database, all
-    that are out of sight."""
+    """Possible holders that are removed only after a proof, because no daemon there could stop the service, at their loss or
+    now. With a database, this includes all unreachable possible holders."""
     absent: set[NodeId] = field(default_factory=set)
-    """Nodes that were declared absent during the current view formation. Its end shows which of them are possible holders."""
+    """Nodes that were declared absent during the current view formation. The result shows which are possible holders."""
     doubted: set[NodeId] = field(default_factory=set)
-    """Those that may never have run the service: no member here remembers which node did."""
+    """Possible holders that may never have run the service. They were added because no member remembers which node ran it."""
     former: NodeId | None = None
     """The last node that is known to have run the service."""
     remembering: frozenset[NodeId] = frozenset()
@@ -74,7 +74,7 @@ class Standby:
         return ticket
 
     def end(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
-        """Record the outcome. A failed action is repeated after a pause that grows."""
+        """Record the outcome. A failed action is retried with exponential back-off."""
         self.ticket = None
         if outcome.result is Result.DONE:
             self.failures, self.again_at = 0, Instant(now + FOLLOWS_MS)
@@ -90,7 +90,7 @@ class Standby:
 
 @dataclass(slots=True)
 class Role:
-    """What this node does as master or slave. `acting`: it acts as master now."""
+    """This node's state as master or slave. `acting`: the node acts as master now."""
 
     serves_ms: int
     """How long the service may run here after the end of the lease, in ms. The other nodes wait this long."""
@@ -103,18 +103,18 @@ class Role:
     verdicts: set[NodeId] = field(default_factory=set)
 
     def said_farewell(self, now: Instant) -> None:
-        """Record that the other members have this node's farewell."""
+        """Record that the other members have received this node's `Farewell`."""
         self.farewell_at = now
 
     def surrender(self) -> None:
-        """Act as master no more, because an invariant is broken."""
+        """Stop acting as master, because an invariant is violated."""
         self.acting = False
 
 
 @dataclass(slots=True)
 class Delegation:
-    """The calls of the hook `relocate`. `reported`: the VMs that it has got and that still wait, with their generations.
-    `calls`: how many calls have ended since it got a new VM."""
+    """The calls of the hook `relocate`. `reported`: the VMs that were passed to the hook and still wait, with their
+    generations. `calls`: the number of calls that have ended since a new VM was passed."""
 
     ticket: Ticket | None = None
     reported: frozenset[tuple[VmName, int]] = frozenset()

@@ -1,4 +1,4 @@
-"""The data that the room `mastership` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `mastership` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -9,7 +9,7 @@ from corolistener.core.vms.scope import VmsScope
 
 @dataclass(slots=True, kw_only=True)
 class MastershipScope(VmsScope):
-    """Adds the election and the duties of a master."""
+    """The data that `mastership` can access: `VmsScope`, plus the election and the duties of a master."""
 
     elected: Elected
     holders: Holders = field(default_factory=Holders)

@@ -1,7 +1,7 @@
 """How long the service may run after this node lost the right to run it, and when it is killed (safety.md, rule 4).
 
-The other nodes start the service `lease + grace` after they lost sight of this node. So the service must be gone by then, even
-if an orderly stop takes longer."""
+The other nodes start the service `lease + grace` after they lost contact with this node. So the service must be gone by then,
+even if an orderly stop takes longer."""
 
 from corolistener.core.ledger import replication
 from corolistener.core.mastership.scope import MastershipScope
@@ -18,26 +18,26 @@ def may_last_ms(known: Known) -> int:
 
 
 def believed(s: MastershipScope) -> None:
-    """Accept a longer time only once the committed ledger has it, because the other nodes wait for the time they know."""
+    """Raise the service's time limit only when the new limit is committed, because other nodes wait for the limit they know."""
     longest = may_last_ms(admission.announced(s))
     if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed(s)):
         s.role.serves_ms = longest
 
 
 def shorten(s: MastershipScope) -> None:
-    """Accept a shorter time at once, because the other nodes will soon wait only that long."""
+    """Lower the service's time limit at once, because the other nodes will soon wait only for the new limit."""
     s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.announced(s)))
 
 
 def recalled(s: MastershipScope) -> None:
-    """Use at most the time of the former process: the other nodes use it until this process is admitted."""
+    """Cap the service's time limit at the former process's limit, which the other nodes use until this process is admitted."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.role.serves_ms = min(s.role.serves_ms, may_last_ms(known))
 
 
 def orderly_ms(serves_ms: int, timing: Timing) -> int:
-    """Return how many of these ms the service has for an orderly stop. The rest is for killing it."""
+    """Return the part of `serves_ms` that the service has for an orderly stop. The remaining time is for killing it."""
     return serves_ms - (timing.grace_ms - timing.orderly_ms)
 
 

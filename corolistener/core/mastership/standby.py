@@ -12,7 +12,7 @@ from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.ids import Instant, Ticket
 
 PATIENT_TIMES = 8
-"""A new primary may need about a minute. If it is not there after 8 attempts, that is logged."""
+"""Number of attempts to reach a new primary before the failure is logged. A new primary may need about a minute."""
 
 
 def replicas(s: MastershipScope) -> tuple[str, ...]:
@@ -30,7 +30,7 @@ def stale(s: MastershipScope) -> bool:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Make this node's server follow the master's, unless this node may still have to stop a primary."""
+    """Make this node's database server a standby of the master's server, unless this node may still have to stop a primary."""
     me, master = s.entry(s.me), s.elected.master
     primary = s.entry(master) if master not in (None, s.me) else None
     if not s.config.serving.promotes or me is None or me.replication is False or primary is None:
@@ -44,7 +44,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record how the action ended. Return False if the ticket is not the action's."""
+    """Record the outcome of `FollowDatabase`. Return False if the ticket belongs to another action."""
     if ticket != s.standby.ticket:
         return False
     s.standby.end(outcome, now, s.config.timing)

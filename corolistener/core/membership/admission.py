@@ -1,4 +1,4 @@
-"""Admission checks that the ledger has what this node announces. Only then may this node use a longer lease."""
+"""Admission checks that the ledger contains this node's announcement. Only then may this node use a longer lease."""
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.lifecycle import Mode

@@ -8,7 +8,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def carried(s: MembershipScope, event: SendingLost | Speaking, now: Instant) -> Facts:
-    """Handle news about messages in flight: a part of a long message has arrived, or messages were lost."""
+    """Handle an event about messages in flight: a part of a long message has arrived, or messages were lost."""
     if isinstance(event, Speaking):
         s.group.spoke[event.node] = now
     else:

@@ -1,9 +1,9 @@
-"""Two nodes that do not hear each other, although a third node hears both, prevent a lasting ring of the others.
+"""Stops corosync on this node if a broken link prevents a stable ring: two nodes reach a third node, but not each other.
 
 Each of the two asks the third for a ring without the other, again and again. With corosync 3.1.7 the third node was in a ring
-for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a lease therefore learns who hears whom
-(`LinksSurveyed`). All nodes compute the same ring from this, which could last. A node outside of it stops its own corosync. It
-starts corosync again when the node could be in the ring, or when the others have no quorum without it (decisions/0021)."""
+for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a lease therefore learns which links
+work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside this ring stops its own corosync.
+It starts corosync again when the node could be in the ring, or when the others have no quorum without it (decisions/0021)."""
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
 from corolistener.core.membership.scope import MembershipScope
@@ -18,27 +18,28 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 PATIENCE_MS = 5000
-"""How long no ring must be able to last before a node stops its corosync (ms). After a start, links need seconds."""
+"""How long a node must prevent a stable ring before it stops its corosync (ms). New links need seconds to connect."""
 RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
-"""How long corosync stays stopped at least (ms): at first, and after many stops. Each stop doubles it. corosync's port may be
-blocked although the other node answers on another port, and each return costs all nodes their leases."""
+"""The minimum time for which corosync stays stopped (ms): the first value and the upper limit. Each stop doubles the time,
+because corosync's port may be blocked although the other node answers on another port, and each return ends the leases of all
+nodes."""
 SHOWN_MOST = 3
 
 
 def wanted(s: MembershipScope) -> bool:
-    """Return whether this node needs to know who hears whom."""
+    """Return whether this node needs to know which nodes can reach each other."""
     return s.mode is Mode.RUNNING and s.lease.ends is None and len(s.in_force.nodes) > 2
 
 
 def surveyed(s: MembershipScope, event: LinksSurveyed) -> None:
-    """Take a new survey, and log the pairs of nodes that must hear each other."""
+    """Record a new survey of the links, and log the pairs of nodes whose link is missing."""
     s.connectivity.links = dict(event.links)
     for one, other, third in broken_pairs(s.connectivity.links)[:SHOWN_MOST]:
         s.tell(f"link {one} {other}", NoteCode.LINK_MISSING, node=one, other=other, by=third)
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:
-    """Stop corosync here while the others need it, and start it again."""
+    """Stop corosync on this node while the node prevents a stable ring of the other nodes, and start it again afterwards."""
     mine = s.connectivity
     if s.lease.ends is not None:
         mine.links, mine.since = {}, None
@@ -60,7 +61,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 
 
 def _obstructs(s: MembershipScope) -> bool:
-    """Return whether others can form a lasting ring with quorum, and this node is heard there but cannot be in it."""
+    """Return whether other nodes can form a stable ring with quorum, and this node reaches that ring but cannot be in it."""
     links, ring = s.connectivity.links, _ring(s, s.connectivity.links)
     return s.me not in ring and _quorum(s, ring) and any(hear(links, s.me, node) for node in ring)
 
@@ -79,7 +80,7 @@ def _quorum(s: MembershipScope, ring: tuple[NodeId, ...]) -> bool:
 
 
 def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Take the result of a stop or start of corosync. Return False if the ticket belongs to another room."""
+    """Record the outcome of stopping or starting corosync. Return False if the ticket belongs to another action."""
     mine = s.connectivity
     if ticket not in (mine.stopping, mine.starting):
         return False

@@ -24,7 +24,7 @@ class MessagesLost:
 
 @dataclass(frozen=True, slots=True)
 class VotesChanged:
-    """The votes of nodes have changed, or the set of nodes that count."""
+    """The votes of nodes have changed, or the set of nodes whose votes are counted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class QuorumLost:
 
 @dataclass(frozen=True, slots=True)
 class LeaseExpired:
-    """This node has no right to act. It may have had none before."""
+    """This node has no lease. This fact may also be reported if the node had no lease before."""
 
 
 @dataclass(frozen=True, slots=True)

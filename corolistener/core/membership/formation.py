@@ -29,21 +29,21 @@ class Peer:
     holding: bool = False
     ledger: Version = Version()
     doubt: str = ""
-    """Why its ledger does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
+    """Why the member's ledger is not a witness of committed changes (core/ledger/witnesses); '' if it is a witness."""
     owner: str = ""
-    """The cluster that its ledger belongs to."""
+    """The cluster that the member's ledger belongs to."""
     owned: bool = False
     known: Known | None = None
     capacity: Capacity | None = None
     relied_on: tuple[tuple[str, str], ...] = ()
     hypervisor: bool = True
     unable: str = ""
-    """Why it cannot hold the master's resources; '' if it can."""
+    """Why the member cannot take the duties of a master; '' if it can."""
     unfenced: tuple[tuple[NodeId, str], ...] = ()
-    """The lost nodes that its fence agents could not switch off, and the last words of these agents."""
+    """The lost nodes that the member's fence agents could not switch off, with the error messages of the agents."""
     inventory: Inventory = NO_INVENTORY
     protocol: int = FIRST
-    """The highest protocol level that it knows."""
+    """The highest protocol level that the member knows."""
     arrival: Arrival = Arrival()
 
 
@@ -120,7 +120,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     }
     if shut_out >= set(hellos):
         shut_out -= set(current)
-    # A node that was left behind may remember a holder that was excluded since, and that nobody could exclude again.
+    # A node that was left behind may remember a holder that was excluded since, and that no member could exclude again.
     told = hellos.values() if newest[0] == NOWHERE else [hellos[node] for node in current]
     claimed = {n for hello in told for n in hello.claims if n not in hellos}
     claimed |= {node for node, hello in hellos.items() if hello.holding}

@@ -1,6 +1,6 @@
-"""The group of daemons in this node's ring: who is in it, what they have said, and the view that they form.
+"""The group of daemons in this node's ring: its members, their reports, and the view that they form.
 
-This state changes only by what CPG delivers, in its order. Only `sent` and the times are this node's own."""
+This state changes only through CPG's events, in delivery order. Only `sent` and the times are this node's own."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -39,7 +39,7 @@ class Group:
     """This daemon is in the group of a known ring."""
     down: set[NodeId] = field(default_factory=set)
     freed: set[NodeId] = field(default_factory=set)
-    """Nodes whose daemon has ended for good. Claims about them in Hellos of this ring and group are outdated."""
+    """Nodes whose daemon has ended permanently. Claims about them in Hellos of this ring and group are outdated."""
     open: bool = False
     round_since: Instant = Instant(0)
     sent: tuple[RingId, tuple[NodeId, ...]] | None = None
@@ -55,7 +55,7 @@ class Group:
     line: Epoch = Epoch()
     formed_once: bool = False
     news: int = 0
-    """Change counter: members reported their VMs, or their reports began to count."""
+    """A counter that increases when members report their VMs, or when their reports become valid."""
     _present: tuple[NodeId, ...] = ()
     _present_memo: Memo = field(default_factory=Memo)
     _files: dict[NodeId, ConfigId] = field(default_factory=dict)
@@ -84,8 +84,8 @@ class Group:
     def level(self) -> int:
         """The protocol level of the view: the lowest of its members, and the first level without a view.
 
-        All members compute the same level, because a view is formed from the same Hellos. The master may write only what this
-        level knows."""
+        All members compute the same level, because a view is formed from the same Hellos. The master may write only data that
+        this level supports."""
         return min((peer.protocol for peer in self.peers.values()), default=FIRST)
 
     @property
@@ -107,7 +107,7 @@ class Group:
             self.seen[sender] = now
 
     def restart_clocks(self, now: Instant) -> None:
-        """Count the silence of the members anew, because this process was paused and could not hear them."""
+        """Restart the timeouts of all members, because this process was paused and could not receive their messages."""
         self.seen = dict.fromkeys(self.seen, now)
         self.round_since = now
 
@@ -118,7 +118,7 @@ class Group:
         }
 
     def ledger_owned(self) -> None:
-        """Record that the ledger contains, or has contained, VMs."""
+        """Record that the ledger has had a change, so that every majority knows its owner."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_round(self, now: Instant) -> None:
@@ -135,7 +135,7 @@ class Group:
         self.committed = None
 
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
-        """Enter a new ring; return the nodes that the view lost. Silence before it was caused by the ring, not by peers."""
+        """Enter a new ring; return the nodes that the view lost. Timeouts restart, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
         self.ring, self.ring_nodes, self.ring_wall_s = event.ring, event.nodes, event.wall_s
         self._fresh()
@@ -189,7 +189,7 @@ class Group:
         return True
 
     def hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
-        """Count a Hello that was sent for this ring and this group. It opens a round if no round is open.
+        """Record a Hello that was sent for this ring and this group. It opens a round if no round is open.
 
         A member sends one Hello per round, and only after its last one was delivered, so no Hello counts for a later round.
         """
@@ -210,15 +210,15 @@ class Group:
             self.peers[sender] = replace(self.peers[sender], file=message.config, running=message.running)
 
     def vacated(self, sender: NodeId) -> None:
-        """Record that the node's daemon has ended for good: no round waits for its Hello."""
+        """Record that the node's daemon has ended permanently: no round waits for its Hello."""
         if sender in self.ring_nodes:
             self.said.pop(sender, None)
             self.unawaited.add(sender)
             self.freed.add(sender)
 
     def able(self, sender: NodeId, why: str, unfenced: tuple[tuple[NodeId, str], ...]) -> bool:
-        """Record why a node cannot hold the master's resources ('' if it can), and what its fence agents say. Return
-        True if the former has changed."""
+        """Record why a node cannot take the duties of a master ('' if it can), and the errors of its fence agents. Return True
+        if `why` has changed."""
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], unable=why)
         if sender not in self.peers:

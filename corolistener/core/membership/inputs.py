@@ -1,7 +1,7 @@
-"""The few values of higher rooms that lower rooms read. Nothing else of those rooms is visible to them.
+"""The few values that lower packages of the core read from higher packages. No other data of higher packages is visible.
 
-A heartbeat acknowledges the ledger, and a quorum is counted against corosync.conf. So these values cannot come from below. All
-are read-only, and mypy checks that the objects of the higher rooms provide them (decisions/0020)."""
+A heartbeat acknowledges the ledger, and a quorum is counted against corosync.conf. So these values cannot come from lower
+packages. All are read-only, and mypy checks that the objects of the higher packages provide them (decisions/0020)."""
 
 from collections.abc import Mapping, Set
 from typing import Protocol
@@ -13,7 +13,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 class ReplicaInput(Protocol):
-    """What this node has of the ledger, and how much of it is stored and committed."""
+    """This node's replica of the ledger, and how much of it is stored and committed."""
 
     @property
     def ledger(self) -> Ledger: ...
@@ -42,7 +42,7 @@ class LocalFileInput(Protocol):
 
 
 class WatchdogInput(Protocol):
-    """What this node announces about its watchdog."""
+    """The values that this node announces about its watchdog."""
 
     @property
     def timeout_ms(self) -> int: ...

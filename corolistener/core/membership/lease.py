@@ -1,8 +1,8 @@
 """The lease is this node's right to act, for a limited time. It needs corosync's quorum in the current ring.
 
-votequorum's result counts only if it is also a majority of all votes (core/model/quorum): only such a majority excludes the
-other nodes. Events of CPG and quorum have no common order, so a quorum report counts only for the ring whose id it contains.
-Lease: safety.md, "The argument", 1 and 2."""
+votequorum's result is accepted only if it is also a majority of all votes (core/model/quorum): only such a majority excludes
+the other nodes. Events of CPG and quorum have no common order, so a quorum report is valid only for the ring whose id it
+contains. Lease: safety.md, "The argument", 1 and 2."""
 
 from dataclasses import dataclass, field
 
@@ -22,10 +22,10 @@ class Recount:
     until: Instant | None = None
     since: Instant | None = None
     runs: Running | None = None
-    """What the local corosync runs with, as it reports it; None before its first report."""
+    """The configuration that the local corosync reports; None before its first report."""
 
     def started(self, event: Running) -> None:
-        """Record what the local corosync runs with."""
+        """Record the configuration that the local corosync runs with."""
         self.runs = event
 
 
@@ -46,7 +46,7 @@ class Lease:
     """
 
     duration_ms: int
-    """The configured value, but never longer than the other nodes assume."""
+    """The length of the lease (ms): the configured value, but never longer than the other nodes assume."""
     ever_held: bool = False
     """This process has had a lease."""
     ended_at: Instant | None = None
@@ -78,7 +78,7 @@ class Lease:
         return self.count
 
     def beat_now(self, now: Instant) -> None:
-        """Send the next heartbeat without waiting for its time."""
+        """Make the next heartbeat due at once."""
         self.next_at = min(self.next_at, now)
 
     def surrender(self) -> None:

@@ -1,4 +1,4 @@
-"""Who hears whom in the cluster, and which nodes can form a ring that lasts."""
+"""The links between the nodes, and the nodes that can form a stable ring with these links."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -7,16 +7,16 @@ from itertools import combinations
 from corolistener.ids import Instant, NodeId, Ticket
 
 Links = Mapping[NodeId, Collection[NodeId]]
-"""Node -> the nodes that it hears, by its own report. Nodes that sent no report are missing."""
+"""Maps each node to the nodes that it reaches, by its own report. Nodes that sent no report are missing."""
 
 
 @dataclass(slots=True)
 class Connectivity:
     """The state of core/membership/connectivity.
 
-    `links`: the last survey, while this node has no lease. `since`: since when it has shown that this node must not be in the
-    ring. `out`: this node has stopped its corosync for this reason. `stopped_at`: when it did so last. `stops`: how often in a
-    row.
+    `links`: the last survey, while this node has no lease. `since`: since when the surveys have shown that this node must not
+    be in the ring. `out`: this node has stopped its corosync for this reason. `stopped_at`: when it did so last. `stops`: the
+    number of stops in a row.
     """
 
     links: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)
@@ -27,7 +27,7 @@ class Connectivity:
     stopping: Ticket | None = None
     starting: Ticket | None = None
     retry_at: Instant = Instant(0)
-    """After a failed attempt to stop or start corosync: when to try again."""
+    """The time of the next retry after a failed attempt to stop or start corosync."""
 
 
 def hear(links: Links, one: NodeId, other: NodeId) -> bool:
@@ -36,7 +36,7 @@ def hear(links: Links, one: NodeId, other: NodeId) -> bool:
 
 
 def lasting_ring(links: Links, ranked: Sequence[NodeId]) -> tuple[NodeId, ...]:
-    """Return nodes that all hear each other, sorted: the ring that can last. Equal links give the same ring on every node.
+    """Return a stable ring: nodes that all hear each other, sorted. Equal links give the same ring on every node.
 
     Nodes that hear many others come first, then those with a high rank. This does not always find the largest ring.
     """

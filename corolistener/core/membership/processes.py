@@ -3,7 +3,7 @@
 CPG reports processes, but the rest of the core deals with nodes. The daemon of a node is the process that sent the last Hello.
 A Hello contains its process id, so a copy that another process sends does not count. On this node, the daemon is this process.
 
-- Only messages of daemons count, with two exceptions. `Vacated` (a daemon has ended for good) counts from the process that it
+- Only messages of daemons count, with two exceptions. `Vacated` (a daemon ended permanently) counts from the process that it
   names. While a node's daemon is unknown, anything that its processes send shows that it is not silent.
 - `Committed` and `Absent` decide how the next view is formed. If a process sends them before its Hello, they are kept until the
   Hello shows that it is the daemon. An `Absent` is dropped if its node sends a Hello later. The other members of the former
@@ -17,7 +17,7 @@ A Hello contains its process id, so a copy that another process sends does not c
   joined. So while a node has a new process beside its daemon, the others report in their Hellos that this daemon may be
   restarting.
 
-This state changes only by what CPG delivers, in its order. Events without process ids (old scenarios) pass unchanged."""
+This state changes only through CPG's events, in delivery order. Events without process ids (old scenarios) pass unchanged."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -50,7 +50,7 @@ class Processes:
     They are the last `Committed` (key None) and the last `Absent` about each node."""
 
     def sift(self, event: Event, out: Out) -> tuple[Event, ...]:
-        """Return what the event means for nodes: no events if its process is not a daemon."""
+        """Translate an event about processes into events about nodes. Return no events if the process is not a daemon."""
         match event:
             case GroupChanged(members, processes=processes):
                 return (event,) if members and not processes else self._changed(event)
@@ -112,7 +112,7 @@ class Processes:
         return tuple(sorted(set(self.here) - self.gone))
 
     def _hello(self, event: Event, node: NodeId, hello: Hello, pid: int, out: Out) -> tuple[Event, ...]:
-        if hello.members == self._members:  # otherwise the Hello does not count
+        if hello.members == self._members:  # otherwise the Hello is not valid
             for each in self.early.values():
                 each.pop(node, None)
         early = self.early.pop((node, pid), {})

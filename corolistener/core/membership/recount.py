@@ -1,4 +1,4 @@
-"""This module restores quorum that a configuration reload has cost, if votequorum does not restore it by itself.
+"""This module restores quorum that was lost in a configuration reload, if votequorum does not restore it by itself.
 
 At a reload, every node reads its own file and announces its expected votes, but only if the number is new to it. Only an
 announcement can lower the votes needed. While files differ, announcements can cross: then all nodes expect 3 votes but need 4,
@@ -52,5 +52,5 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 
 
 def deadline(s: MembershipScope) -> Instant | None:
-    """Return when the time ends in which votequorum may correct itself, or None."""
+    """Return when the wait for votequorum to correct itself ends; None if this node is not waiting."""
     return Instant(s.recount.since + ARRIVES_MS) if s.recount.since is not None else None

@@ -1,4 +1,4 @@
-"""The data that the room `membership` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `membership` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -34,7 +34,7 @@ class Pace:
 
 @dataclass(slots=True, kw_only=True)
 class MembershipScope:
-    """What every room may read: the settings, membership's data, and the inputs from higher rooms."""
+    """The data that every package of the core may read: the settings, membership's data, and inputs from higher packages."""
 
     config: Config
     out: Out = field(default_factory=Out)
@@ -43,7 +43,7 @@ class MembershipScope:
     why_not: Reason = Reason.NOT_MASTER
     """Why this node does not act, or why it last stopped acting."""
     adopt_until: Instant | None = None
-    """Until then, a new daemon leaves what the former process held as it is."""
+    """The time until which a new daemon leaves the duties and VMs of the former process unchanged."""
 
     group: Group
     processes: Processes

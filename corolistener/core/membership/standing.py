@@ -1,4 +1,4 @@
-"""What this node remembers of its last primary view. It decides whether the node is admitted without a verdict."""
+"""This node's record of its last primary view. The record decides whether the node is admitted without the master's verdict."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,7 @@ from corolistener.core.model.view import Epoch
 
 @dataclass(slots=True)
 class Standing:
-    """`epoch`: the last primary view that this node was part of."""
+    """This node's history in the cluster. `epoch`: the last primary view that this node was part of."""
 
     epoch: Epoch = Epoch()
     lease_expired: bool = False

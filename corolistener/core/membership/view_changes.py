@@ -34,7 +34,7 @@ from corolistener.ids import Instant, NodeId
 def ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
     s.out.note(NoteCode.RING, ring=event.ring, nodes=_names(event.nodes))
     if s.group.ring == NO_RING:
-        s.connectivity.out = False  # corosync runs again, whoever has started it
+        s.connectivity.out = False  # corosync runs again, even if this daemon did not start it
     alive, pending = set(s.group.peers), dict(s.group.pending)
     yield from tell_lost(s, s.group.ring_changed(event, now), alive, pending)
     yield RingLeft()
@@ -76,9 +76,8 @@ def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
 
 
 def weigh(s: MembershipScope) -> Facts:
-    """Decide whether this node is quorate.
-    corosync's report of quorum counts only if the ring has a majority of all votes (core/model/quorum), and if this corosync
-    belongs to the cluster in corosync.conf (core/membership/belonging)."""
+    """Decide whether this node is quorate. corosync's report of quorum is accepted only if the ring has a majority of all votes
+    (core/model/quorum), and if this corosync belongs to the cluster in corosync.conf (core/membership/belonging)."""
     quorum = s.quorum
     yield from _weigh_all(s)
     enough = not s.matched or not quorum.needed or quorum.most(s.group.ring_nodes, quorum.device)
@@ -181,7 +180,7 @@ def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 
 
 def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
-    """Record that a node's daemon has ended for good and holds nothing. Ignored while the node has a daemon in the view."""
+    """Record that a node's daemon has ended permanently and holds no duties. Do nothing if the node is in the view."""
     if sender in s.group.peers:
         return
     s.out.note(NoteCode.VACATED, node=sender)
@@ -193,7 +192,7 @@ def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 
 
 def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
-    """Record that the sender released its resources. This counts only in the same view: later it may hold them again."""
+    """Record that the sender released its duties. The message is valid only in its view: the sender may retake them later."""
     peer = s.group.peers.get(sender)
     if peer is not None and message.line == s.group.line:
         s.group.peers[sender] = replace(peer, holding=False)
@@ -230,7 +229,7 @@ def _as_announced(s: MembershipScope) -> bool:
 
 
 def keep_up(s: MembershipScope, now: Instant) -> Facts:
-    """Send what the view needs from this node as time passes: Hello and heartbeat."""
+    """Take part in a quorate view, and send this node's Hello and heartbeat when they are due."""
     if s.quorate and s.group.settled and s.me in s.group.peers:
         yield from _belong(s)
     yield from _hello(s)

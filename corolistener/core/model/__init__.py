@@ -1,1 +1,1 @@
-"""The vocabulary of the core: settings, nodes, VMs, ledger rows, quorum. None of it depends on time."""
+"""The data types of the core: settings, nodes, VMs, ledger rows, quorum. None of it depends on time."""

@@ -1,4 +1,4 @@
-"""What the core must be given about the cluster and about its own node. The core never reads these facts itself."""
+"""The facts that the core needs about the cluster and about its own node. The core never reads these facts itself."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -106,9 +106,9 @@ class Timing:
     margin_ms: int = 1000
     agent_ms: int = 5000
     reconcile_ms: int = 90_000
-    """A quarantined member has this long to destroy its outdated instances. One attempt may take the lane's timeout of 60 s."""
+    """How long a quarantined member has to destroy its outdated instances. One attempt may take 60 s (the lane timeout)."""
     start_grace_ms: int = 60_000
-    """After the cluster starts, fence agents wait this long for a node that no member has seen yet."""
+    """How long fence agents wait, after the cluster starts, for a node that no member has seen yet."""
 
     @property
     def orderly_ms(self) -> int:
@@ -122,12 +122,12 @@ class Timing:
 
     @property
     def stalled_ms(self) -> int:
-        """The ring counts as stalled after this long without our own heartbeat. Forming a new ring takes less time."""
+        """The time without delivery of our own heartbeat after which the ring is stalled. Forming a new ring is faster."""
         return self.lease_ms * 3 // 4
 
     @property
     def vacated_ms(self) -> int:
-        """A former master has released the service after this long without contact."""
+        """The time without contact after which a former master has released the service."""
         return self.lease_ms + self.grace_ms
 
 
@@ -200,6 +200,6 @@ class Config:
     """Names and values of the settings that other members rely on. Settings with their default value may be missing."""
     serving: Serving = Serving()
     pid: int = 0
-    """This process. The pid distinguishes its Hello from a copy that another process repeats. 0: unknown."""
+    """The id of this process. It distinguishes its Hello from a copy that another process repeats. 0: unknown."""
     protocol: int = PROTOCOL
-    """The highest protocol level that this version knows. Only simulated nodes have another one."""
+    """The highest protocol level that this version knows. Only simulated nodes have a different value."""

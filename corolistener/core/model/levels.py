@@ -1,7 +1,7 @@
-"""Protocol levels: what daemons of different versions understand of each other (decisions/0022).
+"""Protocol levels: numbers that show which data the daemons of different versions understand (decisions/0022).
 
 A new version needs the next level if it writes something that older daemons cannot use. It then raises `PROTOCOL`, adds a
-constant `..._SINCE` here, and writes the new thing only if the level of the view is at least that constant (`Group.level`)."""
+constant `..._SINCE` here, and writes the new data only if the level of the view is at least that constant (`Group.level`)."""
 
 FIRST = 1
 """The level of a daemon that does not report one."""

@@ -9,17 +9,18 @@ class Mode(Enum):
     """The state of the daemon as a whole."""
 
     ADOPTING = "adopting"
-    """The daemon has started. It keeps what an earlier process of this boot held until a view shows who is master."""
+    """The daemon has started. It keeps the duties of an earlier process of this boot until a view determines the master."""
     RUNNING = "running"
     LEAVING = "leaving"
-    """The daemon was asked to stop. It releases everything, the service first, then says farewell. Skipped if idle."""
+    """The daemon was asked to stop. It releases everything, the service first, then sends `Farewell`. A daemon that has nothing
+    to release may skip this mode."""
     LEFT = "left"
     BROKEN = "broken"
     """An invariant was violated. The daemon releases everything and decides nothing any more."""
 
 
 class Phase(Enum):
-    """How far this node is with becoming master (behaviour, "Becoming master, in this order").
+    """This node's progress in becoming master (behaviour, "Becoming master, in this order").
 
     A phase is derived from the duties and controls nothing. Any phase may follow any other.
     """

@@ -1,8 +1,8 @@
-"""What a VM's definition needs from a node, besides capacity and shared storage.
+"""Needs: the things that a VM's definition needs from a node, besides capacity and shared storage.
 
 A need is a text: a kind, a space and a name, for example `bridge vmbr0`. The node that has the VM reads the needs from the
 definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger, and reports those that it
-lacks (`Capacity.lacks`) before a VM needs them. An older node reports nothing: then it lacks nothing that is known."""
+lacks (`Capacity.lacks`) before a VM needs them. An older node reports nothing: it is assumed to lack nothing."""
 
 import json
 from collections.abc import Iterable
@@ -14,14 +14,15 @@ from corolistener.core.model.vm import Vm
 from corolistener.ids import VmName
 
 KEY = "needs"
-"""The name in `Vm.later`."""
+"""The key in `Vm.later` under which the needs are stored."""
 CPU_KEY = "cpu"
-"""The name in `Vm.later` for the CPU that the running instance has got. Only a live migration needs that CPU: with libvirt's
-`host-model`, a start takes what the node has."""
+"""The key in `Vm.later` for the CPU of the running instance. Only a live migration needs that CPU: with libvirt's `host-model`,
+a start uses the CPU of the node."""
 OWN = "its"
-"""The kind of things that only the VM's own node has: `its firmware variables`. A live migration takes them along."""
+"""The kind of need that only the VM's own node meets, such as `its firmware variables`. A live migration transfers the data."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
-"""Maximum number of needs of a VM, and the maximum length of one in characters. Others are ignored: a start may then fail."""
+"""Maximum number of needs of a VM, and maximum length of a need in characters. Further or longer needs are ignored, so a start
+of the VM may fail."""
 LACKS_MOST = 256
 """Maximum number of needs that a node reports as lacking. If there are more, it reports only their kinds."""
 
@@ -42,7 +43,7 @@ def _read(later: Later, key: str = KEY) -> frozenset[str]:
 
 
 def free_name(name: VmName) -> str:
-    """Return the need for a name that no other VM on the node has. Every VM has this need; the master finds who lacks it."""
+    """Return the need that no other VM on the node has this name. Every VM has this need; the master checks it per node."""
     return f"name {name}"
 
 
@@ -60,7 +61,7 @@ def of_cpu(cpu: str) -> frozenset[str]:
 
 
 def live_needs(vm: Vm) -> frozenset[str]:
-    """Return what only a live migration of the VM needs."""
+    """Return the needs that apply only to a live migration of the VM."""
     return frozenset[str]().union(*map(of_cpu, _read(vm.later, CPU_KEY)))
 
 
@@ -71,13 +72,13 @@ def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
 
 
 def bounded(lacks: Iterable[str]) -> frozenset[str]:
-    """Return what a node reports as lacking. A kind without a name stands for all needs of this kind."""
+    """Return the lacking needs to report, or only their kinds if there are too many. A kind stands for all its needs."""
     found = frozenset(lacks)
     return found if len(found) <= LACKS_MOST else frozenset(map(_kind, found))
 
 
 def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
-    """Return the VM without what a live migration takes along, and with `more` needs."""
+    """Return the VM with its needs for a live migration: without the needs of kind OWN, and with the needs in `more`."""
     needs = needs_of(vm)
     kept = {each for each in needs if _kind(each) != OWN} | more
     return vm if kept == needs else replace(vm, later=((KEY, json.dumps(sorted(kept))),))

@@ -83,7 +83,7 @@ def _meet(whole: Whole, part: Whole) -> bool:
 
 @dataclass(slots=True)
 class Quorum:
-    """What votequorum last reported. `said`: the ring is quorate. `quorate`: `said`, and these members have a majority of all
+    """The last report of votequorum. `said`: the ring is quorate. `quorate`: `said`, and these members have a majority of all
     votes. `offered`: the votes that the device could cast. `wholes`: see the function; empty if no nodelist is known."""
 
     ring: RingId = NO_RING

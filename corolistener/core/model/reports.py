@@ -1,4 +1,4 @@
-"""What a member reports about its VMs, in its Hello and in separate messages whenever it changes."""
+"""A member's reports about its VMs. The member sends them in its Hello, and in a separate message after each change."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -16,19 +16,19 @@ class Pause(Enum):
     OTHER = ""
     """No known reason, for example after a migration has ended."""
     CALL = "call"
-    """The hypervisor was asked to suspend it, by this node or by a user."""
+    """The hypervisor was asked to suspend the instance, by this node or by a user."""
     USER = "user"
-    """Its user suspended it and wants it to stay suspended."""
+    """The VM's user suspended the instance and wants it to stay suspended."""
     NODE = "node"
-    """This node suspended it, because the node had no lease and no other node knew the VM."""
+    """This node suspended the instance, because the node had no lease and no other node knew the VM."""
     BUSY = "busy"
-    """The hypervisor works on it (migration, dump, save, snapshot) and may resume it by itself."""
+    """The hypervisor works on the instance (migration, dump, save, snapshot) and may resume it by itself."""
     STARTING = "starting"
-    """It is being started and may run by itself afterwards."""
+    """The instance is being started and may run by itself afterwards."""
     IO_ERROR = "io-error"
     PANICKED = "panicked"
     WATCHDOG = "watchdog"
-    """The virtual watchdog of the guest has stopped it."""
+    """The guest's virtual watchdog has stopped the instance."""
 
 
 class VmState(OpenEnum):
@@ -40,11 +40,11 @@ class VmState(OpenEnum):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """An instance on the sender. `state` None: in doubt. `generation`: the one it was started in, 0 if unknown. `rogue`: a
-    rogue instance, started outside our control although the VM belongs elsewhere. `stuck`: why it did not migrate. `unmanaged`:
-    why the sender would not adopt it, or ''. `let_go`: its own metadata is the reason. `pause`: the `Pause` value, if known; a
-    newer member may send an unknown one. `unkept`: why the sender cannot store its definition, without which no other node can
-    start it. `immovable`: why its hypervisor would refuse to migrate it, and what to do about that."""
+    """An instance on the sender. `state` None: in doubt. `generation`: the generation that it was started in, 0 if unknown.
+    `rogue`: a rogue instance, started outside our control although the VM belongs elsewhere. `stuck`: why it did not migrate.
+    `unmanaged`: why the sender would not adopt it, or ''. `let_go`: its own metadata is the reason. `pause`: the `Pause` value,
+    if known; a newer member may send an unknown one. `unkept`: why the sender cannot store its definition, without which no
+    other node can start it. `immovable`: why its hypervisor would refuse to migrate it, and what to do about that."""
 
     vm: Vm
     state: VmState | None

@@ -1,4 +1,4 @@
-"""The ledger as one versioned value: the placements of VMs, what each node announced, and proofs.
+"""The ledger as one versioned value: the placements of VMs, the announcements of nodes, and proofs.
 
 All members of a primary view apply the same rows in the same order, so equal versions mean equal content. A version is
 (sequence of a quorate ring, term in that ring, index). A view that forms later has a higher version than any part of the
@@ -60,7 +60,7 @@ class Placed:
 
     @property
     def relocatable(self) -> bool:
-        """The VM must be relocated if its node is lost. If it was moving, `migration.ended` first ends the move."""
+        """True if the VM must be relocated if its node is lost. If it was moving, `migration.ended` first ends the move."""
         return self.on and not self.frozen and not self.to
 
     @property
@@ -71,7 +71,7 @@ class Placed:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What a node announced: its boot id, and the times after which it has suspended all VMs, or is reset, once it is lost.
+    """A node's announcement: its boot id, and the times after which it has suspended all VMs, or is reset, once it is lost.
 
     `watchdog_ms`: the timeout of its armed watchdog, as read back from the device; 0 if none is armed. `weak`: why the watchdog
     may pause together with the node (the node is a virtual machine, or the watchdog is software), or ''. `stop_ms`: how long
@@ -156,7 +156,7 @@ class Rows:
             gone = (gone | set(rows.forgotten)) - {each.vm.name for each in rows.placed}
             voided = (voided | set(rows.voided)) - {each.node for each in rows.proven}
             recalled = (recalled | set(rows.recalled)) - {each.node for each in rows.maintenance}
-            dismissed |= set(rows.dismissed)  # also one that is known again: its old proofs and maintenance must go
+            dismissed |= set(rows.dismissed)  # even if it is known again: its old proofs and maintenance must be removed
             calm = rows.calm or (calm and rows.panic is None)
             extras |= {(each.kind, each.key): each for each in rows.extras}
         return replace(
@@ -208,7 +208,7 @@ class Ledger:
 
     @property
     def ordered(self) -> bool:
-        """Some VMs must start before others."""
+        """True if some VMs must start before others."""
         return len(self.orders) > 1
 
     def take(self, rows: Rows) -> None:

@@ -42,7 +42,7 @@ class Arrival:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What every member of a ring agrees on. `members`: ranked, the candidate for master first. `nodes`: the nodelist."""
+    """The agreed membership of a ring. `members`: ranked, the candidate for master first. `nodes`: the nodelist."""
 
     ring: RingId
     quorate: bool

@@ -36,9 +36,9 @@ class Vm:
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """A member that may get VMs. It keeps `reserved_memory_percent` for itself. `vm_limit` None: no limit.
+    """The capacity of a member that may get VMs. It keeps `reserved_memory_percent` for itself. `vm_limit` None: no limit.
 
-    `lacks`: what VMs of the ledger need and the node does not have (core/model/needs).
+    `lacks`: the needs of VMs in the ledger that the node does not meet (core/model/needs).
     """
 
     node: NodeId

@@ -1,1 +1,1 @@
-"""Operator requests, and those that still wait for an answer."""
+"""Handles operator requests, and tracks the requests that still wait for an answer."""

@@ -34,7 +34,7 @@ QUEUE_MOST = 64
 
 
 class Refusal(Exception):
-    """An operator request is refused. `code` does not change between versions, the text may. Never leaves this module."""
+    """Raised only within this module to refuse an operator request. `code` is stable between versions; the text may change."""
 
     def __init__(self, code: str, why: str) -> None:
         self.code, self.why = code, why
@@ -62,11 +62,11 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
             assert_never(message)
 
 
-# -- delivered
+# -- delivered requests
 
 
 def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant) -> None:
-    """Handle a request that all members receive: the VM's node does its part, the master queues the rest."""
+    """Handle a delivered request. The VM's node stops, resumes or edits the VM; the master queues all other requests."""
     order = message.order
     if isinstance(order, StopOrder | PolicyOrder) or (isinstance(order, StartOrder) and _sleeps(s, order)):
         row = s.replica.ledger.placements.get(order.name)
@@ -109,7 +109,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now:
 
 
 def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Answer the request whose change of a VM's policy has ended. Returns False if the ticket is of something else."""
+    """Answer the request whose change of a VM's policy has ended. Returns False if the ticket belongs to another action."""
     found = s.requests.edits.pop(ticket, None)
     if found is None:
         return False
@@ -121,7 +121,7 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
     return True
 
 
-# -- the master's
+# -- decisions of the master
 
 
 def next_rows(s: OperatorsScope) -> Rows:
@@ -173,7 +173,7 @@ def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows,
             return _forgotten(s, row, message.by), row.node
         case PolicyOrder():
             raise Refusal("node-lost", f"{order.name} is on node {row.node}, which is not here")
-    s.planning.retry_now(order.name)  # not before: after a refusal the VM waits for its retry as before
+    s.planning.retry_now(order.name)  # only after the checks: a refused request must not end the VM's back-off
     return Rows(placed=(row,)), row.to or row.node
 
 
@@ -270,7 +270,7 @@ def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if order.leaving and peer is None:
-        return EMPTY  # it has left already; if it only restarts its daemon, maintenance would never end
+        return EMPTY  # the node has left; if it only restarts its daemon, maintenance would never end
     if not order.on:
         if node not in s.replica.ledger.maintenance:
             raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")
@@ -304,7 +304,7 @@ def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
 
 
 def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
-    """Drop the requests of leaving nodes. They repeat them; a new process with the same node id must not inherit one."""
+    """Drop the maintenance requests of leaving nodes, which resend them. A node's next process must not inherit a request."""
     s.requests.queue = [
         each for each in s.requests.queue if not (isinstance(each[1].order, MaintenanceOrder) and each[1].order.leaving)
     ]

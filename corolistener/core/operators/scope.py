@@ -1,4 +1,4 @@
-"""The data that the room `operators` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `operators` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -8,6 +8,6 @@ from corolistener.core.recovery.scope import RecoveryScope
 
 @dataclass(slots=True, kw_only=True)
 class OperatorsScope(RecoveryScope):
-    """Adds the requests of operators."""
+    """The data that `operators` can access: `RecoveryScope`, plus the requests of operators."""
 
     requests: PendingRequests = field(default_factory=PendingRequests)

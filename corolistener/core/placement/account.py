@@ -18,13 +18,13 @@ from corolistener.ids import NodeId, VmName
 
 UNLIMITED = 1 << 62
 Check = tuple[Callable[[Any, Room], str | None], Any, Obstacle]
-"""`excludes` of a constraint, what the VMs want of it, and its obstacle."""
+"""One check of a node: a constraint's method `excludes`, the requirement of the VMs, and the constraint's obstacle."""
 
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """VMs that are placed together on one node, or not at all. `wants`: for each constraint that excludes nodes, its number and
-    what the VMs want. `joined`: the running VM that they must join, or ''."""
+    """VMs that are placed together on one node, or not at all. `wants`: for each constraint that excludes nodes, its index and
+    the requirement of the VMs. `joined`: the running VM that they must join, or ''."""
 
     vms: tuple[Vm, ...]
     names: tuple[VmName, ...]
@@ -59,7 +59,7 @@ class Account:
             constraint.hold(there)
 
     def unit(self, vms: Iterable[Vm]) -> Unit:
-        """Return `vms` as one unit, with what it wants of a node."""
+        """Return `vms` as one unit, with the unit's requirements for a node."""
         vms = tuple(sorted(vms, key=lambda vm: vm.name))
         wants = {at: wanted for at, each in enumerate(self._constraints) if (wanted := each.wants(vms))}
         return Unit(
@@ -75,8 +75,8 @@ class Account:
     def place(self, unit: Unit) -> tuple[Room | None, tuple[Refusal, ...]]:
         """Place a unit. Return the fitting node with most free memory, or None, and why nodes with more memory did not fit."""
         order = self._order = self._order or sorted(self._rooms.values(), key=_freest)
-        # Units that want the same and fit the memory of equally many nodes get equal refusals until a unit is placed. Without
-        # this cache, a full cluster would check each node for each VM.
+        # Units that have equal requirements and fit the memory of equally many nodes get equal refusals until a unit is placed.
+        # Without this cache, a full cluster would check each node for each VM.
         shape = bisect_right(order, (-unit.memory_kib, UNLIMITED), key=_freest), unit.wants
         if (known := self._refused.get(shape)) is not None:
             return None, known

@@ -1,6 +1,6 @@
 """The constraints that exclude nodes for VMs. Each is a class; CONSTRAINTS is the list that a plan uses.
 
-A new constraint needs a class here, an `Obstacle` with its words (core/placement/obstacles), and a place where an operator says
+A new constraint needs a class here, an `Obstacle` with its text (core/placement/obstacles), and a place where an operator sets
 it: a key of the settings, or of a VM's policy. A VM's new data is stored in `Vm.later` (docs/decisions/0018).
 """
 
@@ -42,22 +42,22 @@ class Constraint(ABC, Generic[W]):
     obstacle: Obstacle
 
     def __init__(self, nodes: Sequence[Capacity]) -> None:
-        """`nodes`: all nodes of the plan."""
+        """Create the constraint for one plan. `nodes`: all nodes of the plan."""
 
     def hold(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
         """Record VMs with their nodes: they were there before, or this plan has placed them."""
 
     @abstractmethod
     def wants(self, vms: Sequence[Vm]) -> W:
-        """Return what the VMs want of a node; a false value if every node is right. Equal values exclude the same nodes."""
+        """Return the VMs' requirement for a node; a false value if every node fits. Equal values exclude the same nodes."""
 
     @abstractmethod
     def excludes(self, wants: W, room: Room) -> str | None:
-        """Return None if the node is right, else the storage, need, VM or group that is the reason, '' if it has no name."""
+        """Return None if the node fits. Else return the storage, need, VM or group that excludes it, or ''."""
 
 
 class Contradiction(Constraint[str]):
-    """Two VMs must be together and apart, so no node is right."""
+    """Two VMs must be both together and apart, so no node fits."""
 
     obstacle = Obstacle.CONTRADICTION
 
@@ -83,7 +83,7 @@ class Allowed(Constraint[tuple[frozenset[NodeId], ...]]):
 
 
 class NameFree(Constraint[tuple[VmName, ...]]):
-    """Another VM on the node uses the name."""
+    """No other VM on the node may have the same name."""
 
     obstacle = Obstacle.NAME
 
@@ -110,7 +110,7 @@ class Storage(Constraint[frozenset[str]]):
 
 
 class Needs(Constraint[frozenset[str]]):
-    """The node must have what the definitions of the VMs need: bridges, files, a machine type (core/model/needs)."""
+    """The node must meet the needs of the VMs' definitions: bridges, files, a machine type (core/model/needs)."""
 
     obstacle = Obstacle.NEED
 
@@ -125,7 +125,7 @@ class Needs(Constraint[frozenset[str]]):
 
 
 class Together(Constraint[tuple[tuple[VmName, NodeId], ...]]):
-    """VMs of a group `together` must join those of the group that are on a node already."""
+    """VMs of a `together` group must go to the node that already has other VMs of the group."""
 
     obstacle = Obstacle.TOGETHER
 
@@ -201,4 +201,4 @@ CONSTRAINTS: tuple[type[Constraint[Any]], ...] = (
     Limit,
     Cpus,
 )
-"""In the order of `Obstacle`. Memory comes last and is not among them: nodes are ordered by it (core/placement/account)."""
+"""All constraints, in the order of `Obstacle`. Memory is checked last, in core/placement/account, which sorts nodes by it."""

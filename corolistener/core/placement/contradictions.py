@@ -1,6 +1,6 @@
-"""Finds policies that contradict each other: with them, VMs could never run, however much room there is.
+"""Finds policies that contradict each other: with them, VMs could never run, even with unlimited capacity.
 
-`plan` would tell it only after a node was lost. So an operator's change of a policy is checked when it is made."""
+`plan` would show the contradiction only after a node was lost. So an operator's change of a policy is checked at once."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -15,7 +15,7 @@ from corolistener.ids import NodeId, VmName
 
 
 def objection(s: LedgerScope, order: PolicyOrder) -> str:
-    """Return why the VM could not run with this change, '' if it could. A contradiction that is there already refuses nothing,
+    """Return why the VM could not run with this change, '' if it could. An existing contradiction does not cause a refusal,
     because its VMs must be corrected one after the other."""
     rows = s.replica.ledger.placements
     vms = {name: row.vm for name, row in rows.items() if row.on or name == order.name}
@@ -68,7 +68,7 @@ def _allowed(part: Iterable[Vm], nodes: Collection[NodeId]) -> set[NodeId]:
 
 
 def _spread(choices: list[set[NodeId]]) -> bool:
-    """Return whether each can have a node of its own (a matching in a bipartite graph, by augmenting paths)."""
+    """Return whether a different node can be chosen from each set (bipartite matching, by augmenting paths)."""
     taken: dict[NodeId, int] = {}
 
     def settle(which: int, tried: set[NodeId]) -> bool:

@@ -1,6 +1,6 @@
 """Which node can take a VM, and why the others cannot. The planner decides this; its input comes from the ledger and reports.
 
-Relocation, drains, moves, requests of operators and `corolistener plan` all ask here, so they always give the same answer."""
+Relocation, drains, moves, requests of operators and `corolistener plan` all call this module, so they give the same answer."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -39,7 +39,7 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
 
 
 def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
-    """Return the needs of VMs in the ledger whose names other VMs on this member use, running or only defined."""
+    """Return a name need for each VM in the ledger whose name is used by another VM (running or defined) on this member."""
     rows = s.replica.ledger.placements
     running = (each.vm for each in said.instances)
     taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
@@ -56,7 +56,7 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
 
 
 def _leaves(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether the VMs of this node go elsewhere. Then they do not bind the other VMs of their groups to it."""
+    """Return whether this node is drained or lost. Its VMs then do not bind the other VMs of their groups to the node."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
 
@@ -80,7 +80,7 @@ def _stays(why: str) -> Refusal:
 
 
 def immovable(s: LedgerScope, row: Placed) -> str:
-    """Return why no node can take a VM from its node without a restart, and what ends that; '' if a migration is possible."""
+    """Return why the VM cannot be migrated live, and how to correct that; '' if a migration is possible."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
         return ""
@@ -92,8 +92,8 @@ def immovable(s: LedgerScope, row: Placed) -> str:
 
 
 def leaving(s: LedgerScope, row: Placed) -> Vm:
-    """Return the VM as the planner must see it for a live migration, which needs less than a start. A VM that does not run is
-    started on the other node."""
+    """Return the VM as the planner must see it for a live migration, which has different needs than a start. A VM that does not
+    run is started on the other node."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None or report.state is not VmState.RUNNING:
         return row.vm
@@ -103,7 +103,7 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
 
 
 def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
-    """Return why a VM cannot go to this node; '' if it can. `there`: it is there already, so maintenance is no reason."""
+    """Return why a VM cannot go to this node; '' if it can. `there`: the VM is already there, so maintenance is ignored."""
     able = [each for each in takers(s, maintained=there) if each.node == node]
     if not able:
         return f"node {node} takes no VMs now"
@@ -118,5 +118,5 @@ def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> 
 
 
 def shown(refusals: Iterable[Refusal]) -> str:
-    """Return in words why no node takes a VM."""
+    """Return a text that explains why no node takes a VM."""
     return explained((each.obstacle.value, each.subject, each.nodes) for each in refusals)

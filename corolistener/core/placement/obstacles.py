@@ -1,4 +1,4 @@
-"""Why a VM cannot go to a node: the codes for programs, and the same in words for the log, refused requests and the CLI."""
+"""Why a VM cannot go to a node: the codes for programs, and the texts for the log, refused requests and the CLI."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ WORDS = {
     "not-enough-cpus": "not enough cpus",
     "not-enough-memory": "not enough memory",
 }
-"""The meaning of each `Obstacle`. If there is a subject, it follows."""
+"""The text for each `Obstacle`. The subject of a refusal, if there is one, is appended to the text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +50,8 @@ class Refusal:
 
 
 def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
-    """Return in words why no node takes a VM. Each refusal: the code (a newer daemon may send an unknown one), the subject, and
-    the number of nodes, which 0 omits."""
+    """Return a text that explains why no node takes a VM. Each refusal: the code (a newer daemon may send an unknown one), the
+    subject, and the number of nodes (not shown if 0)."""
     found = []
     for code, subject, nodes in refusals:
         counted = f" ({nodes} node{'s' * (nodes > 1)})" if nodes else ""

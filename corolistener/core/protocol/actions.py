@@ -1,4 +1,4 @@
-"""Actions: what the core wants done. They are the only way in which the core affects the world.
+"""Actions: the core's commands to the effects. They are the only way in which the core affects the world.
 
 The contract of the engine, on which every effect may rely:
 
@@ -70,7 +70,7 @@ class AnnounceAddress:
 
 @dataclass(frozen=True, slots=True)
 class DropAddress:
-    """Remove the cloud IP from its device; done if it is not there. Lane `address`."""
+    """Remove the cloud IP from its device; succeed if it is not there. Lane `address`."""
 
     ticket: Ticket
     address: CloudAddress
@@ -79,7 +79,7 @@ class DropAddress:
 
 @dataclass(frozen=True, slots=True)
 class TakeLock:
-    """Create a lock file with O_EXCL. Keep it if it is already ours; rename a foreign one aside. Lane `lock`."""
+    """Create a lock file with O_EXCL. Keep an existing file if it is ours, else rename it. Lane `lock`."""
 
     ticket: Ticket
     lock: Lock
@@ -89,7 +89,7 @@ class TakeLock:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseLock:
-    """Remove a lock file; done if it is not there. Lane `lock`."""
+    """Remove a lock file; succeed if it is not there. Lane `lock`."""
 
     ticket: Ticket
     lock: Lock
@@ -101,7 +101,7 @@ class TakeDatabase:
     """Make this node's PostgreSQL server the primary, and run the `moved` hook, if they are configured. Lane `service`.
 
     `former`: the node that served before; None if no other node is known to have served since this node did. `replicas`: the
-    addresses of other members with a replica, which may have received more. `stale`: this node has `replication: off`.
+    addresses of other members with a replica, which may have received more data. `stale`: this node has `replication: off`.
     """
 
     ticket: Ticket
@@ -113,7 +113,7 @@ class TakeDatabase:
 
 @dataclass(frozen=True, slots=True)
 class StartService:
-    """Start the manager; done if it runs. `ports`: the ports of ihttpd. Lane `service`."""
+    """Start the manager; succeed if it already runs. `ports`: the ports of ihttpd. Lane `service`."""
 
     ticket: Ticket
     until: Until
@@ -123,7 +123,7 @@ class StartService:
 
 @dataclass(frozen=True, slots=True)
 class StopService:
-    """Stop the manager cleanly, then a primary of PostgreSQL; done if neither runs. Lane `service`."""
+    """Stop the manager cleanly, then a primary of PostgreSQL; succeed if neither runs. Lane `service`."""
 
     ticket: Ticket
     reason: Reason
@@ -203,7 +203,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class StartVm:
-    """Create an instance of a VM, suspended and labelled with its generation; done if there is one. Lane `vm:NAME`."""
+    """Create an instance of a VM, suspended and labelled with its generation, unless an instance exists. Lane `vm:NAME`."""
 
     ticket: Ticket
     vm: Vm
@@ -225,7 +225,7 @@ class ResumeVm:
 
 @dataclass(frozen=True, slots=True)
 class SuspendVm:
-    """Suspend an instance and keep its memory; done if there is none. Lane `vm:NAME`."""
+    """Suspend an instance and keep its memory; succeed if no instance exists. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -235,7 +235,7 @@ class SuspendVm:
 
 @dataclass(frozen=True, slots=True)
 class StopVm:
-    """Destroy an instance; done if there is none. Lane `vm:NAME`."""
+    """Destroy an instance; succeed if no instance exists. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -269,7 +269,7 @@ class MigrateVm:
 
 @dataclass(frozen=True, slots=True)
 class ShutDownVm:
-    """Ask the guest of a VM to shut down; done when the request was delivered. Lane `vm:NAME`."""
+    """Ask the guest of a VM to shut down; succeed when the request was delivered. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName

@@ -1,4 +1,4 @@
-"""Commands that messages tell an operator to type."""
+"""Builds the shell commands that messages suggest to operators."""
 
 import shlex
 

@@ -1,4 +1,4 @@
-"""Events: what happened outside. They are the only input of the core."""
+"""Events: reports of things that happened outside the core. They are the only input of the core."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -99,7 +99,7 @@ class SendingLost:
 
 @dataclass(frozen=True, slots=True)
 class Speaking:
-    """More parts of a long message of this node have arrived: the node is not silent."""
+    """More parts of a long message from `node` have arrived: the node is not silent."""
 
     node: NodeId
     pid: int = 0
@@ -138,7 +138,7 @@ class Finished:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a starting daemon found from an earlier process of the same boot. Sent once, before all other events."""
+    """The duties that an earlier process of the same boot left held. Sent once, before all other events."""
 
     address: bool = False
     locks: tuple[Lock, ...] = ()
@@ -147,7 +147,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """What corosync on this node runs with. Sent after connecting, before the first ring, and after every reload.
+    """The configuration of the local corosync. Sent after connecting, before the first ring, and after every reload.
 
     `version`: its config_version. `cluster`: its cluster name. `node`: its node id. `addresses`: this node's addresses in its
     nodelist. Unknown values are '', 0 and ().
@@ -161,7 +161,7 @@ class Running:
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """Why this node could not hold now what a master holds, as text; empty if it could. Sent at start and every few seconds."""
+    """The problems that prevent this node from taking the duties of a master, if any. Sent at start and every few seconds."""
 
     problems: tuple[str, ...] = ()
 
@@ -227,7 +227,7 @@ class LedgerRecalled:
 
 @dataclass(frozen=True, slots=True)
 class ObservedInstance:
-    """An instance of a VM as the hypervisor reports it. `generation`: the one in its label, 0 without a label.
+    """An instance of a VM as the hypervisor reports it. `generation`: the number in its label, 0 without a label.
 
     `unmanaged`: why the settings or its metadata exclude it from adoption, or ''. Nothing else depends on this (safety.md, rule
     1). `let_go`: its own metadata excludes it, which is the decision of its user.
@@ -283,7 +283,7 @@ class Defined:
 
 @dataclass(frozen=True, slots=True)
 class DefinitionSeen:
-    """A definition in the hypervisor is new, changed or removed. `uuid`: that of its VM, '' if the definition was removed.
+    """A definition in the hypervisor is new, changed or removed. `uuid`: the VM's UUID, '' if the definition was removed.
     `saved`: the generation of the VM's memory that is saved here, 0 if there is none."""
 
     name: VmName
@@ -340,7 +340,7 @@ class AlarmAsked:
 
 @dataclass(frozen=True, slots=True)
 class LedgerAsked:
-    """An operator, `by`, orders this node to open the ledger with what the present members remember."""
+    """An operator, `by`, orders this node to open the ledger with the replicas of the present members."""
 
     request: int
     by: str

@@ -1,4 +1,4 @@
-"""What the daemon reports about the links of corosync."""
+"""Events about the links of corosync."""
 
 from dataclasses import dataclass
 

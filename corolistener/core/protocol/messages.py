@@ -42,8 +42,8 @@ class Hello:
     `stop_ms`: how long its service may run after its lease, because nothing can kill it (0: `grace_ms`). `unattended`: those of
     `claims` whose daemon was not running when they were lost: elapsed time proves nothing about them. `first`: the master, if
     it is still the one elected when the cluster started, else 0. `starting`: no master known to the sender could act yet.
-    `unable`: why it cannot hold what a master holds. `pid`: its process, 0 in older versions (core/membership/processes).
-    `hypervisor`: it has one. `later`: what a later version adds to the sender's row in `Ledger.known`.
+    `unable`: why it cannot take the duties of a master. `pid`: its process, 0 in older versions (core/membership/processes).
+    `hypervisor`: it has one. `later`: data that a later version adds to the sender's row in `Ledger.known`.
     """
 
     ring: RingId
@@ -87,9 +87,9 @@ class Hello:
     later: Later = ()
     starting: bool = False
     arrival: Arrival | None = None
-    """When it joined its present view."""
+    """When the sender joined its present view."""
     ring_wall_s: int = 0
-    """Its Unix time when it entered this ring: that is its arrival if it is new, or was left behind."""
+    """The Unix time at which the sender entered this ring. It is the arrival time if the sender is new or was left behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class Released:
 
 @dataclass(frozen=True, slots=True)
 class Vacated:
-    """The daemon of this node has ended for good, and its address, locks and service are released. VMs are not covered. The
+    """The daemon of this node has ended permanently, and its address, locks and service are released. VMs are not covered. The
     sender is a small program, not a daemon: process `pid`, 0 in an older version."""
 
     pid: int = 0
@@ -120,9 +120,9 @@ class Vacated:
 
 @dataclass(frozen=True, slots=True)
 class Able:
-    """Why the sender cannot hold what a master holds; '' if it can again.
+    """Why the sender cannot take the duties of a master; '' if it can again.
 
-    `unfenced`: the lost nodes that its fence agents could not switch off, and the last words of these agents.
+    `unfenced`: the lost nodes that its fence agents could not switch off, and the error messages of these agents.
     """
 
     why: str = ""
@@ -184,7 +184,7 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class OpenLedger:
-    """An operator orders the members of this ring to open the ledger with what they remember, which may be incomplete."""
+    """An operator orders the members of this ring to open the ledger with their replicas, which may be incomplete."""
 
     ring: RingId
     by: str
@@ -312,7 +312,7 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class Withdrawn:
-    """The offer is void: restore the previous file."""
+    """The offer is cancelled: members must restore the previous file."""
 
     config: ConfigId
     base: ConfigId

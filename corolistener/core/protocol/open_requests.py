@@ -45,7 +45,7 @@ class OpenRequests:
             self._unknown(number, code, why, out)
 
     def expire(self, now: Instant, out: Out) -> Iterable[Instant]:
-        """Answer the requests whose time is over. Return when the others time out."""
+        """Answer the requests that have timed out. Return the deadlines of the other requests."""
         for number in [number for number, until in self.until.items() if now >= until]:
             self._unknown(number, "timed-out", "no answer in time", out)
         return self.until.values()

@@ -1,4 +1,4 @@
-"""Collects what the core decides: actions in order, and tickets that are never reused."""
+"""Collects the output of the core: actions in order, and tickets that are never reused."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -27,7 +27,7 @@ class Owner(Enum):
 
 @dataclass(slots=True)
 class Out:
-    """The output of one core. Every room may write to it, and every step takes the actions."""
+    """The output of one core. Every package of the core may write to it, and every step takes the actions."""
 
     actions: list[Action] = field(default_factory=list)
     hello: bool = False

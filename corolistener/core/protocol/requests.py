@@ -35,7 +35,7 @@ class StopOrder:
 
 @dataclass(frozen=True, slots=True)
 class MoveOrder:
-    """Move the VM to the node `to`, or to the freest node that fits. `live`: without stopping the VM."""
+    """Move the VM to the node `to`, or to the fitting node with the most free memory. `live`: without stopping the VM."""
 
     name: VmName
     to: NodeId = NodeId(0)

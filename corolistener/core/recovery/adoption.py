@@ -1,7 +1,7 @@
 """Updates the ledger from members' reports: VMs to adopt, and VMs that their users stopped, moved, renamed or released.
 
-Settings and metadata only decide about adoption: each reported instance of a VM in the ledger counts, whatever they say. A UUID
-identifies a VM. If two VMs have one name, its row is frozen and neither is touched. See safety.md, rules 1, 9 and 12."""
+Settings and metadata only decide about adoption: each reported instance of a VM in the ledger is used regardless of them. A
+UUID identifies a VM. If two VMs have one name, its row is frozen and neither is touched. See safety.md, rules 1, 9 and 12."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -35,12 +35,12 @@ class Draft:
     again: set[NodeId] = field(default_factory=set)
 
     def named(self, name: VmName) -> Placed | None:
-        """Return the row with this name as this draft leaves it, or None."""
+        """Return the row with this name, including the changes of this draft, or None."""
         row = self.placed.get(name)
         return row if row is not None or name in self.forgotten else self.s.replica.ledger.placements.get(name)
 
     def row_of(self, vm: Vm) -> Placed | None:
-        """Return the row of this VM as this draft leaves it, even if the VM was renamed, or None."""
+        """Return the row of this VM, including the changes of this draft, or None. A renamed VM is found by its UUID."""
         row = self.named(vm.name)
         if row is not None and row.vm.is_same(vm.uuid):
             return row
@@ -66,7 +66,7 @@ def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
-    """Mark the member's report as unread: its VMs count from now on."""
+    """Mark the member's report as unread, because the report was ignored while the member was quarantined."""
     s.planning.unread.add(fact.node)
 
 
@@ -140,7 +140,7 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
 
 
 def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
-    """Return the placement as a member's report about its instance changes it."""
+    """Return the placement, updated from a member's report about its instance."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
         return replace(row, on=True, frozen=f"was started by hand on node {node}")
     if node not in row.holders:
@@ -216,7 +216,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
-    vm = needs.migrating(row.vm)  # its user has decided what it starts with
+    vm = needs.migrating(row.vm)  # the user has already chosen the node-local data for this start
     return row.on and free and not inputs.fits(s, vm, node, there=True)
 
 

@@ -20,12 +20,12 @@ PARALLEL_MOVES = 2
 AGAIN_MS = 60_000
 """Retry interval for a VM that could not be moved, or that no node can keep running."""
 PASSING = (Pause.BUSY.value, Pause.STARTING.value)
-"""While a VM is suspended for one of these reasons, a move would lose its memory."""
+"""The temporary causes of a pause. A move during such a pause would lose the VM's memory."""
 LIMBO_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
 
 
-# -- ends
+# -- ending moves
 
 
 def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
@@ -108,14 +108,15 @@ def _told(s: RecoveryScope, row: Placed) -> Placed:
 
 
 def _shut_down(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether a user shut the VM down in a live move. In others the daemon does it, which a new daemon cannot know."""
+    """Return whether a user shut the VM down during a live move. In other moves the daemon shuts it down, and a restarted
+    daemon cannot distinguish that from a user's shutdown."""
     name = row.vm.name
     return row.live and any(
         name in s.group.peers[node].inventory.ended for node in row.holders if member_reports.knows(s, name, node)
     )
 
 
-# -- begins
+# -- starting moves
 
 
 def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
@@ -141,7 +142,7 @@ def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 
 
 def busy(s: RecoveryScope, row: Placed) -> str:
-    """Return why a VM must wait before it moves, '' if it need not. That passes by itself."""
+    """Return why a VM must wait before it moves, '' if it need not. The reason is always temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
 
@@ -172,7 +173,7 @@ def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> di
 def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
-        if not inputs.immovable(s, rows[each.vm.name]):  # that ends with a report, and then the VM moves at once
+        if not inputs.immovable(s, rows[each.vm.name]):  # an immovable VM moves as soon as a report allows it
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)

@@ -66,7 +66,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.returned(s))
 
 
-# -- what runs where
+# -- placements
 
 
 def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
@@ -109,7 +109,7 @@ def alarmed(s: RecoveryScope, message: Alarm) -> None:
 
 
 def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
-    """Forget a request that was made while the cluster went on without this node. Repeat any other for new members."""
+    """Forget a pending panic request if the cluster continued without this node. Otherwise resend it for new members."""
     if s.planning.alarm is not None and s.me in fact.formed.left_behind:
         s.planning.alarm = None
     elif s.planning.alarm is not None:

@@ -1,4 +1,4 @@
-"""The data that the room `recovery` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `recovery` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -8,6 +8,6 @@ from corolistener.core.recovery.planning import Planning
 
 @dataclass(slots=True, kw_only=True)
 class RecoveryScope(MastershipScope):
-    """Adds the master's planning."""
+    """The data that `recovery` can access: `MastershipScope`, plus the master's planning state."""
 
     planning: Planning = field(default_factory=Planning)

@@ -1,4 +1,4 @@
-"""Answers for each node why it would take a VM or not. The planner's own account decides this."""
+"""Reports for each node whether it can take a VM, and why not. It uses the same `Account` as the planner."""
 
 from dataclasses import dataclass
 
@@ -11,7 +11,7 @@ from corolistener.ids import NodeId, VmName
 @dataclass(frozen=True, slots=True)
 class Destination:
     """A member that takes VMs. `obstacle`: a value of `Obstacle`, or '' if the VM fits. `subject`: what the obstacle is about.
-    `missing_mib`: how much more free memory the node needs for the VM and those that must be with it."""
+    `missing_mib`: how much more free memory the node needs for the VM and the VMs that must be with it."""
 
     node: NodeId
     obstacle: str

@@ -68,8 +68,8 @@ class Debt:
 
 @dataclass(frozen=True, slots=True)
 class RolledBack:
-    """The last rollback of an operator's change: version `version` to the content of version `to`, because the nodes `lost`, or
-    the quorum if there are none, were lost. `done`: this node no longer has the changed file."""
+    """The last rollback of an operator's change, from version `version` to the content of version `to`. `lost`: the nodes whose
+    loss caused it; empty if the quorum was lost. `done`: this node no longer has the changed file."""
 
     version: int
     to: int
@@ -109,11 +109,11 @@ class Status:
     appeared: tuple[tuple[str, int, int], ...] = ()
     """Devices on which other programs put the cloud IP: name, number of times, ms since the last time."""
     rolled_back: RolledBack | None = None
-    """None if it was more than a day ago."""
+    """The last rollback of corosync.conf; None if there was no rollback in the last 24 hours."""
     missing_links: tuple[tuple[NodeId, NodeId, NodeId], ...] = ()
     """Nodes a and b that do not hear each other, and a node that hears both. Known only while this node has no lease."""
     corosync_stopped: bool = False
-    """This node has stopped its corosync, because no ring would last with it."""
+    """This node has stopped its corosync, because no ring that includes this node would be stable."""
     level: int | None = None
     """The protocol level of the view; None without a view."""
     held_back_by: tuple[NodeId, ...] = ()

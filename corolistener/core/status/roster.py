@@ -23,7 +23,7 @@ class Presence(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """One node. `gone`: why this daemon saw it leave the view, or ''. `awaits`: what ends the state DISALLOWED, else ''."""
+    """One node. `gone`: why this daemon saw it leave the view, or ''. `awaits`: the event that ends DISALLOWED, else ''."""
 
     entry: NodeEntry
     presence: Presence
@@ -57,7 +57,7 @@ class Roster:
 
     @property
     def present(self) -> int:
-        """The votes in the ring, with the device's."""
+        """The votes in the ring, including the votes of the quorum device."""
         return self.cast + sum(seat.entry.votes for seat in self.seats.values() if seat.presence is not Presence.DEAD)
 
     @property
@@ -123,7 +123,7 @@ def leaving(s: StatusScope) -> bool:
 
 
 def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
-    """Return the managed VMs because of which this node votes against its shutdown. `drain`: there is time to move them off."""
+    """Return the managed VMs that make this node vote against its shutdown. `drain`: there is time to move them off."""
     movable = s.quorum.quorate and s.replica.ledger.panic is None and s.config.care.on_shutdown is not OnShutdown.REFUSE
     if drain and movable:
         return []

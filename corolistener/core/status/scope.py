@@ -1,4 +1,4 @@
-"""The data that the room `status` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `status` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from corolistener.ids import Instant
 
 @dataclass(slots=True, kw_only=True)
 class StatusScope(OperatorsScope):
-    """Adds the time of the next reminder."""
+    """The data that `status` can access: `OperatorsScope`, plus the time of the next reminder."""
 
     remind_at: Instant | None = None
     """When the master next logs which VMs wait."""

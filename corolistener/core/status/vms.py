@@ -22,7 +22,7 @@ IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Selects VMs by `names` and by `node` (it may have their memory): at most `most`, with names `after` this one."""
+    """Selects VMs by `names`, and by a `node` that may have their memory. A page has up to `most` names above `after`."""
 
     names: frozenset[VmName] | None = None
     node: NodeId | None = None
@@ -35,12 +35,12 @@ class VmStatus:
     """One VM. `state`: running, suspended, starting, none, in-doubt, or lost with its node.
 
     `instances`, `troubles`: members' reports about it, by node. `owed`: it should run, and no node is starting it. `why` is
-    then panic, frozen, no-proof, no-room (see `refusals`), given-up or soon. `local`: storages it needs that no other member
-    reaches. `pause`: why it is suspended, if known: a value of `Pause`. `unmanaged`: why its node would not adopt it any more.
-    `others`: other VMs with its name, by node, with their UUIDs. `unkept`: why its definition cannot be stored, so that it
-    cannot start on another node. `agent_said`: without a proof, why a fence agent could not switch its node off. `lacks`: the
-    other members that could not start it, each with something that it needs and the member lacks (core/model/needs). `bound`:
-    the first such need, if all other members lack one.
+    then panic, frozen, no-proof, no-room (see `refusals`), given-up, manager or soon. `local`: storages it needs that no other
+    member reaches. `pause`: why it is suspended, if known: a value of `Pause`. `unmanaged`: why its node would not adopt it any
+    more. `others`: other VMs with its name, by node, with their UUIDs. `unkept`: why its definition cannot be stored, so that
+    it cannot start on another node. `agent_said`: without a proof, why a fence agent could not switch its node off. `lacks`:
+    the other members that could not start it, each with something that it needs and the member lacks (core/model/needs).
+    `bound`: the first such need, if all other members lack one.
     """
 
     placed: Placed
@@ -179,7 +179,7 @@ def _lacks(row: Placed, sight: Sight) -> tuple[tuple[NodeId, str], ...]:
 
 
 def _bound(row: Placed, sight: Sight, lacks: tuple[tuple[NodeId, str], ...]) -> str:
-    """Return a need for which no other member could start the VM, or ''."""
+    """If every other member lacks a need of the VM, return the first such need; else return ''."""
     return lacks[0][1] if lacks and len(lacks) == len(sight.lacks.keys() - set(row.holders)) else ""
 
 

@@ -1,7 +1,7 @@
-"""Plans for `expected`, `votes` and `kill`: which changes of votes keep rule 3 of docs/safety.md (decisions/0040).
+"""Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety.md, rule 3; decisions/0040).
 
-Votes change by one in each transaction. Then every majority before a step shares a node with every majority after it.
-All functions raise RequestRefused.
+Votes change by one in each transaction. Then every majority before a step shares a node with every majority after it. The
+functions refuse a request by raising RequestRefused.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 STEPS_MOST = 16
-"""The most votes that one request changes: each is a reload of corosync on all nodes."""
+"""Maximum number of votes that one request may change. Each changed vote needs a reload of corosync on all nodes."""
 
 Votes = dict[NodeId, int]
 
@@ -27,7 +27,7 @@ def check_changeable(roster: Roster) -> None:
 
 
 def for_expected(roster: Roster, expected: int) -> Votes:
-    """Return the votes of the nodes with which the cluster expects `expected` votes.
+    """Return the votes that each node must have so that the cluster expects `expected` votes.
 
     Dead nodes lose votes, the highest id first. Nodes without a vote get one back, members first.
     """
@@ -67,7 +67,8 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
 
 
 def _check_gapless(roster: Roster, *lists: Votes) -> None:
-    """The nodes announce votes and expected votes in any order. So the lower count must reach the higher quorum.
+    """Refuse a step during which quorum could be lost. The nodes announce votes and expected votes in any order, so the lower
+    vote count must reach the higher quorum.
 
     The members must also be a majority without the device, because the ledger needs their disks.
     """
@@ -82,8 +83,8 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
 
 
 def for_removal(roster: Roster) -> Votes:
-    """Return the change with which the others no longer expect this node. two_node and quorum devices need one vote on each
-    node, so nothing changes with them."""
+    """Return the change of votes after which the other nodes no longer expect this node. two_node and quorum devices need one
+    vote on each node, so nothing changes with them."""
     return {} if roster.two_node or roster.device else {roster.me: 0}
 
 

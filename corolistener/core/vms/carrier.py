@@ -1,4 +1,4 @@
-"""This node as a carrier of VMs: its watchdog, and its departure."""
+"""The state of this node's watchdog and of its graceful leave."""
 
 from dataclasses import dataclass
 
@@ -21,10 +21,10 @@ class Watchdog:
 
 @dataclass(slots=True)
 class Leaving:
-    """`emptying`: since when this node prepares to leave: its VMs must be gone first. None: it does not leave."""
+    """The state of a graceful leave. `emptying`: when this node began to wait for its VMs to go; None if it is not leaving."""
 
     emptying: Instant | None = None
     staying: Instant | None = None
-    """Since when this node, ready to leave, stays because other leaving nodes need its votes."""
+    """The time since which this node is ready to leave, but stays because other leaving nodes need its votes."""
     ask_at: Instant = Instant(0)
-    """Earliest time of the next request that this leaving node gets no VMs."""
+    """The earliest time at which this leaving node requests maintenance for itself again."""

@@ -47,7 +47,7 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has or expects VMs, and may still move them off or shut them down before it leaves."""
     ours = [
         instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)
-    ]  # of others, nothing moves or ends
+    ]  # foreign and rogue instances are neither moved nor shut down
     some = any(instance.state is not None or instance.doubt or instance.risky for instance in ours) or member_reports.incoming(
         s, s.me
     )

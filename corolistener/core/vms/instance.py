@@ -42,7 +42,7 @@ CRASHES_MS = 600_000
 SHUT_DOWN_MS = 60_000
 """How long a guest may take to shut down (ms)."""
 CAUSE_MS = 3000
-"""How long to wait for the cause of an end (ms). After this time, an end without a known cause counts as a crash."""
+"""How long to wait for the hypervisor to report why an instance ended (ms). After this time, a crash is assumed."""
 
 
 @dataclass(slots=True)
@@ -136,37 +136,37 @@ class Instance:
 
     @property
     def there(self) -> bool:
-        """Return True if the other members must know of it: it exists, may exist, or ended for an unknown cause."""
+        """Return True if the other members must know of the instance: it exists, may exist, or ended for an unknown cause."""
         return self.state is not None or self.doubt or self.risky or self.ended_at is not None
 
     def ends_by_us(self, now: Instant) -> bool:
-        """Return True if an end at `now` is the result of a shutdown or a destruction that this node requested."""
+        """Return True if an end of the instance at `now` results from a shutdown or a destruction that this node requested."""
         return (
             self.asked_at is not None or now < self.former or (self.ticket is not None and self.operation is Operation.DESTROY)
         )
 
     @property
     def ran(self) -> bool:
-        """Return True if an unexpected end is a crash: it runs, or this node's last operation started or resumed it."""
+        """True if an unexpected end is a crash: the instance runs, or this node's last operation started or resumed it."""
         return self.state is VmState.RUNNING or (
             self.state is not None and self.operation in (Operation.START, Operation.RESUME)
         )
 
     @property
     def quiet(self) -> bool:
-        """Return True if it certainly executes nothing, and nothing in flight can change that. A foreign instance may run."""
+        """Return True if the instance certainly does not run, and nothing in flight can change that. A foreign one may run."""
         if self.foreign:
             return not self.risky
         return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.busy)
 
     @property
     def busy(self) -> bool:
-        """Return True if the hypervisor has a job with it (a dump, a start), after which it may run without a request."""
+        """Return True if a hypervisor job (a dump, a start) has suspended the instance, and may resume it without a request."""
         return self.state is VmState.SUSPENDED and self.pause in (Pause.BUSY, Pause.STARTING)
 
     @property
     def notes(self) -> bool:
-        """Return True if it needs the label "suspended by this node", which the next daemon process reads."""
+        """Return True if the instance needs the label "suspended by this node", which the next daemon process reads."""
         return self.unheard and self.state is VmState.SUSPENDED and self.pause is Pause.CALL and self.quiet
 
     @property
@@ -248,7 +248,7 @@ class Instance:
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
         self.unseen = self.unheard = False
         self.fresh = 0
-        self.pauses = 0  # they belong to the instance that ended
+        self.pauses = 0  # the counted pauses belong to the instance that ended
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
         self.stopping, self.asked_at = False, None
 
@@ -265,7 +265,8 @@ class Instance:
         self.gone()
 
     def explain(self, now: Instant, timing: Timing) -> bool:
-        """End the wait for a cause after `CAUSE_MS`: a VM that was running has crashed. Return True if the wait ended now."""
+        """Stop waiting for the cause of the instance's end after `CAUSE_MS`, and assume a crash if the VM was running. Return
+        True if the wait ended now."""
         if self.ended_at is None or now < self.ended_at + CAUSE_MS:
             return False
         self.ended_at = None
@@ -289,7 +290,7 @@ class Instance:
         self.why, self.retry_at, self.again_at = "", Instant(0), Instant(0)
 
     def next(self, target: Target, generation: int, now: Instant) -> Operation | None:
-        """Return the next operation toward `target`, None if there is none now. `generation`: that of the placement."""
+        """Return the next operation toward `target`; None if nothing is due. `generation`: the placement's generation."""
         operation = self._toward(target, generation)
         if self.ticket is not None:
             # Suspend and destroy do not wait for the operation in flight, because the VM must not run. All others wait.
@@ -307,7 +308,7 @@ class Instance:
     def _toward(self, target: Target, generation: int) -> Operation | None:
         match target, self.state:
             case Target.KEEP, None | VmState.SUSPENDED if self.doubt:
-                return Operation.SUSPEND  # confirms that it does not run
+                return Operation.SUSPEND  # confirms that the instance does not run
             case Target.SUSPEND | Target.KEEP, _ if self.notes:
                 return Operation.MARK
             case Target.SUSPEND, _:
@@ -327,7 +328,7 @@ class Instance:
             case Target.RUN, VmState.SUSPENDED:
                 return self._unpaused()
             case Target.RUN, VmState.RUNNING if self.doubt:
-                return Operation.RESUME  # changes nothing if it runs, and confirms that it does
+                return Operation.RESUME  # has no effect on a running instance, and confirms that it runs
             case Target.RUN, VmState.RUNNING if self.generation != generation or self.labelled:
                 return Operation.MARK
         return None

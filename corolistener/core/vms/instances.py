@@ -24,18 +24,18 @@ class Instances:
     vms: dict[VmName, Instance] = field(default_factory=dict)
     known: bool = False
     met: bool = False
-    """The hypervisor has listed them at least once."""
+    """The hypervisor has listed the instances at least once."""
     young_until: Instant = Instant(0)
-    """Until then, a pause may be the result of a request of the former daemon process."""
+    """The time until which a pause may be the result of a request of the former daemon process."""
     held: bool = False
     taken_in: bool = False
     """This process was admitted to a view whose ledger is committed."""
     since: Instant | None = None
-    """Since when no VM may run here; None while VMs may run."""
+    """The time since which no VM may run here; None while VMs may run."""
     defined: dict[VmName, str] = field(default_factory=dict)
     """The UUID of every VM that is defined here, whether it runs or not."""
     saved: dict[VmName, int] = field(default_factory=dict)
-    """The generation of the memory that the hypervisor has saved, for each VM with such a memory."""
+    """For each VM whose memory the hypervisor has saved: the generation of that memory."""
     undefined: set[VmName] = field(default_factory=set)
     """VMs that belong here and that a user undefined."""
     told: Inventory | None = None
@@ -98,7 +98,7 @@ class Instances:
         steady: bool = False,
         timing: Timing = TIMING,
     ) -> None:
-        """Take in the hypervisor's complete list. Because the hypervisor answers, failed operations are retried at once.
+        """Record the hypervisor's list of all instances. Because the hypervisor answers, failed operations are retried at once.
 
         An instance in the first list may be shutting down because the former daemon process requested that.
         """
@@ -125,7 +125,7 @@ class Instances:
         now: Instant = NEVER,
         timing: Timing = TIMING,
     ) -> None:
-        """Take in the hypervisor's report on one instance. `spread`: the definitions that every member has received. `coming`:
+        """Record the hypervisor's report on one instance. `spread`: the definitions that every member has received. `coming`:
         the VMs that are moving to this node. `steady`: this node has no reason to suspend its VMs."""
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
         if not instance.vm.is_same(observed.vm.uuid):
@@ -147,16 +147,16 @@ class Instances:
         instance.ended_at, instance.assumed = None, False
         if observed.state is VmState.RUNNING:
             instance.ended = False
-        if instance.reported != before:  # most reports of the hypervisor contain no news
+        if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1
 
     def gone(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
-        """Take in that an instance has ended. `by_user`: whether its user ended it; None if the cause is not known yet.
+        """Record that an instance has ended. `by_user`: whether its user ended it; None if the cause is not known yet.
 
-        An end that this node requested is not the user's will. An instance that was known to be gone has not ended again: the
-        report is late, and is about an instance that was destroyed before the next start, even if that start is in doubt.
-        Each end has one cause, and the VM waits until it is known. If an end was assumed to be a crash and turns out to be the
-        user's will before the next start, the crash is no longer counted.
+        An end that this node requested is not attributed to the user. An instance that was known to be gone has not ended
+        again: the report is late, and is about an instance that was destroyed before the next start, even if that start is in
+        doubt. Each end has one cause, and the VM waits until it is known. If an end was assumed to be a crash and turns out to
+        be caused by the user before the next start, the crash is no longer counted.
         """
         instance = self.vms.get(name)
         self.turn += 1

@@ -16,8 +16,8 @@ NOTHING: Mapping[VmName, str] = MappingProxyType({})
 def inventory(
     instances: Instances, ledger: Ledger, me: NodeId, unkept: Mapping[VmName, str] = NOTHING, all_named: bool = True
 ) -> Inventory:
-    """Return the inventory. It omits a foreign instance, unless its user let it go or its name is in the ledger. `unkept`: why
-    definitions cannot be stored. `all_named` False: it also omits VMs that no ledger knows (unlisted.named)."""
+    """Return the inventory. It omits a foreign instance, unless its user made it unmanaged or its name is in the ledger.
+    `unkept`: why definitions cannot be stored. `all_named` False: it also omits VMs that no ledger knows (unlisted.named)."""
     rows = ledger.placements
     there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
     told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
@@ -36,7 +36,7 @@ def inventory(
 
 
 def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
-    """Yield the VMs that this node cannot keep running. If they must leave it, also those that could not be moved."""
+    """Yield the VMs that this node cannot keep running. If `leaves` is True, also yield the VMs that could not be moved."""
     for name, instance in sorted(instances.vms.items()):
         if instance.failing:
             elsewhere = instance.elsewhere if instance.state is VmState.SUSPENDED else 0

@@ -17,15 +17,15 @@ TROUBLES = {
 }
 """Pauses that count as failures. OTHER counts only if this node has just resumed the VM."""
 HOLD_MS = 60_000
-"""A VM that runs this long after a pause has recovered (ms)."""
+"""How long a VM must run after a pause until it is considered recovered (ms)."""
 YOUNG_MS = 5000
-"""A new daemon attributes no pause to a user for this long after its first list (ms): the former process may be the cause."""
+"""How long a new daemon attributes no pause to a user, from its first VM list (ms). The former process may be the cause."""
 
 
 def noticed(
     instance: Instance, was: VmState | None, observed: ObservedInstance, steady: bool, now: Instant, timing: Timing
 ) -> None:
-    """Take in the cause of a pause. `was`: the state before. `steady`: this node has no reason to suspend its VMs."""
+    """Record the cause of a pause. `was`: the state before. `steady`: this node has no reason to suspend its VMs."""
     had, instance.labelled = instance.pause, observed.pause is Pause.USER
     seen, instance.unseen = not instance.unseen, False
     unwritten = instance.unheard and observed.pause is Pause.CALL

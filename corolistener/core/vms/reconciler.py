@@ -64,7 +64,7 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
 
 
 def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen, now: Instant) -> None:
-    """Take in a report of the hypervisor."""
+    """Process a report of the hypervisor."""
     rows = s.replica.ledger.placements
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
     steady = admission.may_run_vms(s, now) and not s.instances.held and s.departure.emptying is None
@@ -128,7 +128,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """What is the same for all instances in one pass.
+    """The values that are the same for all instances in one pass.
 
     `may_run`: this node has a lease. `upto`: the committed index. `ready`: this node is admitted. `mine`: the VMs that are
     placed here. `ending`: see `stopping`. `worthless`: see `abandoned`."""
@@ -247,7 +247,7 @@ def _due(instances: Instances) -> list[Instant]:
 
 
 def _other(s: VmsScope, row: Placed | None) -> Report | None:
-    """Return the report of the other side of a move about its instance, None if there is none."""
+    """Return the instance report of the other node of a move; None if the VM is not moving or that node reports no instance."""
     return (
         member_reports.report_of(s, row.vm.name, row.to if row.node == s.me else row.node)
         if row is not None and row.to

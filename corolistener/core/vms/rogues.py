@@ -1,5 +1,5 @@
-"""Foreign instances, which this daemon must not touch, and rogue instances, which a user started. Foreign are VMs that are not
-in the ledger and must not be adopted, and VMs that only have the name of one in the ledger (safety.md, rules 1 and 9)."""
+"""Foreign instances, which this daemon must not touch, and rogue instances, which a user started. A VM is foreign if it is not
+in the ledger and must not be adopted, or if it only has the name of a VM in the ledger (safety.md, rules 1 and 9)."""
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
@@ -42,13 +42,13 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
 
 
 def listed(s: VmsScope, defined: tuple[tuple[VmName, str], ...], saved: tuple[tuple[VmName, int], ...]) -> None:
-    """Take in the hypervisor's complete lists of definitions and of saved memories."""
+    """Record the hypervisor's complete lists of defined VMs and of VMs with saved memory."""
     s.instances.defined, s.instances.saved = dict(defined), dict(saved)
     s.instances.undefined -= s.instances.defined.keys()
 
 
 def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
-    """Take in a new or removed definition, or a change of the VM's saved memory. If a VM belongs here and its definition is
+    """Record a new or removed definition, or a change of the VM's saved memory. If a VM belongs here and its definition is
     gone, a user removed it: this daemon undefines only other VMs."""
     instances, row = s.instances, s.replica.ledger.placements.get(name)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
@@ -62,7 +62,7 @@ def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
 
 
 def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
-    """Return the next operation to undo what this node did to a foreign instance: resume it, or remove its label. If another
+    """Return the next operation to undo this node's changes to a foreign instance: resume it, or remove its label. If another
     member has an instance of the same VM, this one is not resumed, because only the user can decide which one must run."""
     if instance.ticket is not None or now < instance.retry_at:
         return None
@@ -98,7 +98,8 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
 
 def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
     """Return True if the instance is rogue: it runs or is starting, and this daemon did not start it. If two instances run
-    during a move, the rogue one lacks the placement's label. If the labels do not decide, it is the one on the source node."""
+    during a move, the rogue instance lacks the placement's label. If the labels do not decide, the instance on the source node
+    is rogue."""
     if instance.rogue or not (instance.state is VmState.RUNNING or _is_started(instance)):
         return False
     if s.me not in row.holders:

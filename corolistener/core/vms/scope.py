@@ -1,4 +1,4 @@
-"""The data that the room `vms` owns, and the data that it may read (decisions/0020)."""
+"""The data that the package `vms` owns, and the data that it may read (decisions/0020)."""
 
 from dataclasses import dataclass, field
 
@@ -9,7 +9,7 @@ from corolistener.core.vms.instances import Instances
 
 @dataclass(slots=True, kw_only=True)
 class VmsScope(ConfigurationScope):
-    """Adds this node's instances, its watchdog and its departure."""
+    """The data that `vms` can access: `ConfigurationScope`, plus this node's instances, watchdog and graceful leave."""
 
     instances: Instances = field(default_factory=Instances)
     watchdog: Watchdog = field(default_factory=Watchdog)

@@ -1,4 +1,4 @@
-"""Which of the VMs that are placed on this node may start now: by start order, and within `parallel_starts`."""
+"""Decides which of the VMs that are placed on this node may start now: by start order, and within `parallel_starts`."""
 
 from collections.abc import Iterable, Mapping
 
@@ -31,7 +31,7 @@ def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
 
 
 def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
-    """Return those VMs that wait for their start, and those that are starting. A VM that fails or is paused delays no other."""
+    """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start any, does not delay the VMs of others.

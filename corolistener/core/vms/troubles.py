@@ -10,8 +10,8 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
-"""After this many pauses in a row that failures caused, another node should try. With the default back-off, twelve take at
-least 2.5 minutes. The lower limit is for a VM with a storage that this node does not reach."""
+"""The number of pauses in a row, caused by failures, after which another node should try to run the VM. With the default
+back-off, 12 pauses take at least 2.5 minutes. The lower limit is for a VM with a storage that this node does not reach."""
 
 
 def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
@@ -44,7 +44,7 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
         instance.asked_again()
         s.instances.turn += 1
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
-        instance.ended = False  # the ledger shows it, so a later start is a new request; or it was shut down for a move
+        instance.ended = False  # the ledger has recorded the shutdown (a later start is a new request), or a move caused it
         s.instances.turn += 1
     if row.node == s.me:
         _notice_save(s, instance, row)
@@ -55,7 +55,7 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
 def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
     if row.on and not row.to and lies and not instance.ended and inventory.saved(s.instances, row, s.me):
-        # The event of this end was lost. A new start would lose the memory.
+        # The VM was saved, but the event about that was lost. A new start would lose the saved memory.
         instance.ended, instance.ended_at = True, None
         s.instances.turn += 1
 

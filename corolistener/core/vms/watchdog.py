@@ -1,4 +1,4 @@
-"""When this node's watchdog is fed, when it starves, and when it may be stopped. Rules: safety.md, "The argument", point 2."""
+"""Decides when this node feeds, starves or disarms its watchdog. Rules: safety.md, "The argument", point 2."""
 
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
@@ -67,7 +67,7 @@ def disarm(s: VmsScope) -> bool:
         return True
     unheard = bool(s.quorum.needed) and not s.quorum.holds(s.group.present)
     if unheard and suspended(s) and not s.instances.any:
-        # No VM is here, and without quorum the ledger cannot record it. This avoids a reset during the shutdown.
+        # No VM is here, and without quorum the ledger cannot record the disarming. This avoids a reset during the shutdown.
         s.watchdog.disarming = True
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True

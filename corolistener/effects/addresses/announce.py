@@ -12,7 +12,7 @@ AGAIN_MS = (100, 1000)
 
 
 class Announcer:
-    """Sends one series of announcements at a time. `device` returns the device and its MAC at the time a frame is due."""
+    """Sends one series of announcements at a time. `device` is called before each frame and returns the current device."""
 
     def __init__(self, speaker: Speaker, device: Callable[[], Link | None]) -> None:
         self._speaker, self._device = speaker, device

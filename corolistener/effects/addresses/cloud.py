@@ -55,7 +55,7 @@ class Addresses:
         self._last: Link | None = None
         self._failovers = 0
         self._known: set[Address] = set()
-        """Where the configured address was at the last look."""
+        """The devices and prefix lengths that the configured address had at the last check."""
 
     async def open(self) -> None:
         """Open all sockets and read the current state. Raises EffectError if the kernel refuses."""
@@ -75,7 +75,7 @@ class Addresses:
         await self._links.close()
 
     def configure(self, cloud: CloudAddress | None) -> None:
-        """Take over a new setting. An address that is held stays until it is dropped."""
+        """Apply a new setting for the cloud IP. An address that is held stays until it is dropped."""
         if cloud != self._cloud:
             self._cloud, self._known = cloud, set()
             self._last = self._device()
@@ -138,7 +138,7 @@ class Addresses:
         return Outcome(Result.DONE, facts=_removed_from(elsewhere) if removed else (("absent", "yes"),))
 
     def _remove(self, there: Iterable[Address]) -> list[Link]:
-        """Remove these copies of an address. Returns the devices on which they really were."""
+        """Remove these copies of an address. Returns the devices from which a copy was actually removed."""
         removed = []
         for each in sorted(there, key=lambda each: (each.index, each.prefix)):
             link = self._links.at(each.index)
@@ -180,10 +180,10 @@ class Addresses:
                 self._observe(AddressAppeared(link.name, each.prefix))
 
     def _look_after(self, held: CloudAddress, link: Link | None) -> None:
-        """Keep the address that is held behind the node's own ones, or report that it has gone."""
+        """Keep the held address after the node's own addresses in the kernel's order, or report that it has gone."""
         ip = ip_address(held.ip)
         if link and self._links.prefixes(link, ip):
-            with contextlib.suppress(OSError):  # if it could not be added again, it has gone
+            with contextlib.suppress(OSError):  # if adding fails, the address is reported as gone below
                 if self._links.misplaced(link, ip, held.prefix):
                     self._links.place(link, ip, held.prefix)
                 else:

@@ -1,4 +1,4 @@
-"""Ethernet frames that announce or query an address, and kernel filters for such frames from other stations. Bytes only.
+"""Builds Ethernet frames that announce or query an address, and kernel filters for such frames from other stations. No I/O.
 
 An IPv4 announcement is a broadcast ARP request whose sender and target are the address itself (RFC 5227, 2.3 and 3). Every
 stack must process requests, but protections against cache poisoning often drop unsolicited replies. Linux accepts a request
@@ -42,7 +42,7 @@ def announcement(ip: Ip, mac: bytes) -> bytes:
 
 
 def question(ip: Ip, mac: bytes) -> bytes:
-    """The frame with which the station at `mac` asks which station has `ip`, without claiming the address."""
+    """Return a probe frame from `mac` that asks which station has `ip`. The frame does not claim the address."""
     if isinstance(ip, IPv4Address):
         return _arp(mac, sender=bytes(4), target=ip.packed)
     group = IPv6Address("ff02::1:ff00:0").packed[:13] + ip.packed[13:]

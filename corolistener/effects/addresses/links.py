@@ -1,8 +1,8 @@
 """Devices and their addresses as the kernel last reported them, and the two requests that change an address.
 
-Notifications have their own socket. On a shared socket, another program's notification with our sequence number would pass for
-our answer. Reading never waits, so a caller that needs the newest state calls `read` first. The kernel queues the notification
-of a change before it acknowledges the request, but may report a new IPv6 address later.
+Notifications have their own socket. On a shared socket, another program's notification with our sequence number could be
+mistaken for our answer. Reading never waits, so a caller that needs the newest state calls `read` first. The kernel queues the
+notification of a change before it acknowledges the request, but may report a new IPv6 address later.
 """
 
 import asyncio
@@ -90,24 +90,24 @@ class Links:
         return sorted(each.prefix for each in self.copies(ip) if each.index == link.index)
 
     def copies(self, ip: Ip) -> set[Address]:
-        """Every place of `ip` on this machine, on any device and with any prefix length."""
+        """Return all entries for `ip` on this machine, on any device and with any prefix length."""
         return {each for each in self._addresses if each.raw == ip.packed}
 
     def misplaced(self, link: Link, ip: Ip, prefix: int) -> bool:
-        """Whether the cloud IP must be placed anew, because of addresses that the node has got or lost since (see `order`)."""
+        """Whether the cloud IP must be added again, because the node's own addresses have changed (see `order`)."""
         return order.misplaced(self._addresses, _plain(link, ip, prefix))
 
     def place(self, link: Link, ip: Ip, prefix: int) -> bool:
         """Put the cloud IP on a device, behind the node's own addresses. `prefix`: the configured length.
 
-        Returns False if it was there and could stay. Raises OSError with the kernel's message.
+        Returns False if the address was already placed correctly. Raises OSError with the kernel's message.
         """
         there = {each for each in self.copies(ip) if each.index == link.index}
         if there and not self.misplaced(link, ip, prefix):
             added = self.add(link, ip, min(each.prefix for each in there))
         else:
             right = order.prefix(self._addresses, _plain(link, ip, prefix))
-            # An IPv4 address can be there with two prefix lengths at a time, so it need not be away in between.
+            # An IPv4 address can exist with two prefix lengths at once. Removing the old entry last avoids a gap.
             last = {each for each in there if ip.version == 4 and each.prefix != right}
             for each in there - last:
                 self.remove(link, ip, each.prefix, each.peer)
@@ -118,17 +118,17 @@ class Links:
         return added
 
     def serve(self, link: Link, ip: Ip, prefix: int) -> None:
-        """Make the subnet of the cloud IP reachable if no address does so. Raises OSError with the kernel's message."""
+        """Add a route to the cloud IP's subnet, unless an address provides it. Raises OSError with the kernel's message."""
         cloud = _plain(link, ip, prefix)
         if ip.version == 4 and prefix != order.ALONE and not order.served(self._addresses, cloud):
             try:
                 self._requests.route(link.index, ip, prefix)
             except OSError as refused:
-                if refused.errno not in (errno.EEXIST, errno.ENETDOWN):  # ENETDOWN: `serve` is called again when it is up
+                if refused.errno not in (errno.EEXIST, errno.ENETDOWN):  # ENETDOWN: retried when the device is up
                     raise
 
     def add(self, link: Link, ip: Ip, prefix: int) -> bool:
-        """Put an address on a device. Returns False if exactly this one was there. Raises OSError with the kernel's message."""
+        """Add an address to a device. Returns False if it already existed. Raises OSError with the kernel's message."""
         added = True
         try:
             self._requests.ask(Verb.ADD, link.index, ip, prefix)
@@ -142,7 +142,7 @@ class Links:
         return added
 
     def remove(self, link: Link, ip: Ip, prefix: int, peer: bytes = b"") -> bool:
-        """Remove an address from a device, and no other one with it. `peer`: see `Address`; needed if it is not `ip`.
+        """Remove an address from a device, and keep all other addresses. `peer` (see `Address`) defaults to `ip`.
 
         Returns False if it was not there. Raises OSError with the kernel's message.
         """
@@ -193,7 +193,7 @@ class Links:
         elif event == "RTM_NEWADDR":
             address, traits = _address(message)
             if self._addresses.get(address, traits).flags & ~traits.flags & order.SECONDARY:
-                del self._addresses[address]  # the kernel has promoted it, and moved it behind the other first addresses
+                del self._addresses[address]  # the kernel has promoted the address: it is now the last primary address
             self._addresses[address] = traits
 
     async def _dump(self) -> None:

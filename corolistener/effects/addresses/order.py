@@ -1,11 +1,12 @@
-"""How the cloud IP must stand beside the node's own addresses, so that the node does not use it as source (decisions/0019).
+"""Rules for the position of the cloud IP among the node's addresses, so that it is not used as source (decisions/0019).
 
 Linux chooses the source of an IPv4 connection in two ways. The route to the subnet of an address names this address. If no such
 route fits, the first address of the device is the source. Of two addresses in the same subnet of a device, the one that came
 later is secondary: it makes no route, and it is removed together with the first one unless promote_secondaries is set.
 
-So the cloud IP is secondary if the node has an address in its subnet. If not, it is alone (/32), and such an address can come
-at any time without becoming secondary itself. IPv6 has no such order: there the cloud IP is deprecated, for the same effect.
+So the cloud IP is secondary if the node has an address in its subnet. Otherwise the cloud IP is added as /32 (ALONE), so that a
+later address of the node in that subnet does not become secondary. IPv6 has no such order: there the cloud IP is deprecated,
+for the same effect.
 """
 
 from collections.abc import Mapping
@@ -21,7 +22,8 @@ IPV4_BYTES, ALONE = 4, 32
 class Address:
     """An address on the device `index`. The same `raw` can be on a device several times, with different prefix lengths.
 
-    `peer`: the other end of a point-to-point address. It is in the subnet then, and not `raw`. Otherwise it is equal to `raw`.
+    `peer`: the other end of a point-to-point address. In that case `peer` determines the subnet. For other
+    addresses, `peer` equals `raw`.
     """
 
     index: int
@@ -38,7 +40,7 @@ class Address:
 
 
 class Traits(NamedTuple):
-    """What the kernel says about an address: IFA_F_… and RT_SCOPE_…"""
+    """The kernel's flags (IFA_F_…) and scope (RT_SCOPE_…) of an address."""
 
     flags: int = 0
     scope: int = GLOBAL
@@ -49,15 +51,15 @@ Addresses = Mapping[Address, Traits]
 
 
 def leads(address: Address, traits: Traits) -> bool:
-    """Whether others may be secondary to this address, so that the kernel may remove them together with it."""
+    """Whether this address may have secondary addresses, which the kernel may remove together with it."""
     alone = address.prefix == ALONE and address.peer == address.raw
     return len(address.raw) == IPV4_BYTES and not traits.flags & SECONDARY and not alone
 
 
 def prefix(there: Addresses, cloud: Address) -> int:
-    """The prefix length with which the cloud IP must be added. `cloud` has the configured one.
+    """The prefix length with which the cloud IP must be added. `cloud` has the configured length.
 
-    The kernel refuses addresses of different scopes in one subnet of a device, so the cloud IP is alone then too.
+    The kernel refuses addresses of different scopes in one subnet of a device, so the cloud IP also gets /32 in that case.
     """
     if len(cloud.raw) != IPV4_BYTES:
         return cloud.prefix
@@ -70,7 +72,7 @@ def prefix(there: Addresses, cloud: Address) -> int:
 
 
 def served(there: Addresses, cloud: Address) -> bool:
-    """Whether an address of the node makes the route to the subnet of the cloud IP."""
+    """Whether an address of the node provides the route to the subnet of the cloud IP."""
     return any(
         each.index == cloud.index or each.prefix == cloud.prefix
         for each in there
@@ -79,7 +81,7 @@ def served(there: Addresses, cloud: Address) -> bool:
 
 
 def misplaced(there: Addresses, cloud: Address) -> bool:
-    """Whether the cloud IP is on its device in a way that does harm or may do so, and must be added anew."""
+    """Whether the cloud IP must be added again, because its position, prefix length or flags on the device may cause harm."""
     ours = {each: traits for each, traits in there.items() if (each.index, each.raw) == (cloud.index, cloud.raw)}
     if not ours or len(cloud.raw) != IPV4_BYTES:
         return any(traits.flags & DUPLICATE for traits in ours.values())

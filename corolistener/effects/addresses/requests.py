@@ -1,4 +1,4 @@
-"""The netlink requests that put an address on a device or remove it (rtnetlink(7)): their bytes, and one socket.
+"""Builds and sends the netlink requests that add an address to a device or remove it (rtnetlink(7)).
 
 We do not use pyroute2 here. It took 2 to 6 ms for a request and its answer in a process that had been idle for half a second,
 as before every takeover, mostly because its code was no longer in the processor's caches. This module needs two system calls.
@@ -49,7 +49,7 @@ class Verb(Enum):
 
 
 def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: bytes = b"") -> bytes:
-    """The bytes that put `ip` on the device `index`, or remove it. `number` (32 bits) comes back in the answer.
+    """Encode a request that adds `ip` to the device `index`, or removes it. The answer repeats `number` (32 bits).
 
     `peer`: the other end, if the address is point-to-point.
 
@@ -69,10 +69,10 @@ def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: byte
 
 
 def route(index: int, ip: Ip, prefix: int, number: int) -> bytes:
-    """The bytes that make the IPv4 subnet of `ip` reachable on the device `index`, with `ip` as source.
+    """Encode a request that adds a route to the IPv4 subnet of `ip` on the device `index`, with `ip` as source.
 
-    It is the route that the kernel makes for an address with this prefix length, except that all other routes go before it. The
-    kernel removes it together with `ip`, or when the device goes down.
+    It is the route that the kernel makes for an address with this prefix length, except that all other routes take precedence.
+    The kernel removes it together with `ip`, or when the device goes down.
     """
     subnet = int.from_bytes(ip.packed) >> 32 - prefix << 32 - prefix
     body = ROUTE.pack(socket.AF_INET, prefix, 0, 0, MAIN_TABLE, BY_ADDRESS, ON_LINK, UNICAST, 0)
@@ -82,9 +82,9 @@ def route(index: int, ip: Ip, prefix: int, number: int) -> bytes:
 
 
 def promotion(index: int, number: int) -> bytes:
-    """The bytes that make the kernel keep the other IPv4 addresses of a subnet when the first one is removed from the device.
+    """Encode a request that makes the kernel keep the secondary IPv4 addresses of a device when their primary is removed.
 
-    This is the device's setting promote_secondaries. As a file it cannot be written in containers with a read-only /proc/sys.
+    This is the device's setting promote_secondaries. We set it by netlink, because /proc/sys is read-only in some containers.
     """
     setting = _attribute(PROMOTE_SECONDARIES, struct.pack("=I", 1))
     for kind in (IFLA_INET_CONF, socket.AF_INET, IFLA_AF_SPEC):

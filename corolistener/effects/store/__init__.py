@@ -1,1 +1,1 @@
-"""The store: the history of events, for people and their programs. No decision reads it. Only this room uses SQLAlchemy."""
+"""The store: the history of events, for people and their programs. No decision reads it. Only this package uses SQLAlchemy."""

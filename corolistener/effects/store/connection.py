@@ -1,4 +1,4 @@
-"""What a writer needs of a database, and the SQLite file as such a database. Blocks.
+"""The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
 The file needs SQLAlchemy only for an upgrade. Its import would cost every daemon 11 MB (docs/decisions/0034).
 """
@@ -18,7 +18,7 @@ from corolistener.effects.store.record import HEAD, LOCK_S, check, for_sqlite
 Row = dict[str, Any]
 """Columns or parameters by name."""
 CACHE_KIB = 256
-"""SQLite's cache. A writer needs only the last pages of each table."""
+"""Size of SQLite's page cache. A writer needs only the last pages of each table."""
 
 
 class Run(Protocol):
@@ -34,7 +34,7 @@ class Connection(Protocol):
         """Create or upgrade the schema. Raises ConfigError for a newer one."""
 
     def begin(self) -> contextlib.AbstractContextManager[Run]:
-        """A transaction."""
+        """Return a context manager for one transaction."""
 
     def close(self) -> None: ...
 
@@ -51,7 +51,7 @@ class SqliteFile:
         self._file.row_factory = sqlite3.Row
 
     def prepare(self) -> None:
-        # A commit does not wait for the disk: a kill loses nothing, and a loss of power the last seconds.
+        # A commit does not wait for the disk. A killed process loses nothing, but a power loss costs the last seconds.
         for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
             self._run(f"PRAGMA {pragma}").fetchall()
         with self.begin() as run:

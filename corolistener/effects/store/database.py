@@ -25,16 +25,16 @@ AND (time < :old OR id <= (SELECT max(id) FROM event) - :most)
 
 
 class Database:
-    """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database. `spool`: the events only wait
-    here for another database, so no periods are kept."""
+    """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database. `spool`: this database only
+    buffers events for another database, so no periods are kept."""
 
     def __init__(self, place: str, limits: Limits, spool: bool = False) -> None:
         self._place, self._limits, self._spool = place, limits, spool
         self._connection: Connection | None = None
 
     def add(self, rows: Sequence[Row]) -> int:
-        """Store events that are not there yet, all or none, and delete old ones that the limits do not allow. Returns the
-        number of deleted events: at most TRIM, so that this never takes long."""
+        """Insert new events in one transaction, and delete old events that exceed the limits. Returns the number of deleted
+        events. It is at most TRIM, so that a call never takes long."""
         limits = {"old": datetime.now(UTC) - timedelta(days=self._limits.days), "most": self._limits.events}
         texts = [{**row, "fields": json.dumps(row["fields"])} for row in rows]
         with self._begin() as run:
@@ -62,7 +62,7 @@ class Database:
 
     @contextlib.contextmanager
     def _begin(self) -> Iterator[Run]:
-        """A transaction. Turns the errors of the libraries into ours."""
+        """Run a transaction. Converts errors of the database libraries to EffectError."""
         try:
             if self._connection is None:
                 self._connection = _connection(self._place)

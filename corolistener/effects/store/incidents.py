@@ -1,8 +1,8 @@
-"""Puts the events of all nodes together to incidents. Pure functions. daemon/chronicle writes the events that mark them.
+"""Groups the events of all nodes into incidents. Pure functions. daemon/chronicle writes the events that mark them.
 
-No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are joined by events that corosync
-delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a partition share no such event. They
-are joined by the last message that they heard of each other, which is exact to one heartbeat.
+No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are aligned by events that corosync
+delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a partition share no such event. Their
+clocks are aligned by the last message that they received from each other, which is accurate to one heartbeat.
 """
 
 from collections import defaultdict, deque
@@ -16,28 +16,32 @@ from corolistener.effects.store.reader import Row
 from corolistener.effects.store.record import INCIDENT_VM, LAST_WORDS, LOSS, OVER, epoch_of
 
 MARKS = (LOSS, OVER, LAST_WORDS)
-"""The codes from which `incidents` makes its list."""
+"""The event codes from which `incidents` builds the list of incidents."""
 MILESTONES = (
     *(LOSS, OVER, INCIDENT_VM, "started", "corosync-lost", "ring", "ledger-open", "left", "master", "fenced", "proven"),
     *("address-held", "database-taken", "service-started", "vm-placed", "vm-owed", "vm-suspended", "vm-resumed"),
 )
-"""The codes without which a timeline or its summary would be wrong."""
+"""The event codes that are required for a correct timeline and summary."""
 CAUSES = {
     "vm-started": ("vm-placed", "vm", "generation"),
     "vm-resumed": ("vm-placed", "vm", "generation"),
     "config-stored": ("config-offered", "sha"),
     "config-committed": ("config-offered", "sha"),
 }
-"""For a code: the code of its cause on another node, and the fields that are equal in both events."""
+"""Maps an event code to the code of its cause on another node, and to the fields that must be equal in both events."""
 LEAD_MS = 1000
-"""How long before the last sign of life a timeline begins."""
+"""How long before the start of an incident its timeline begins."""
 Boot = tuple[int, str]
 
 
 @dataclass(slots=True)
 class Incident:
-    """One failure, with those that came before it was over. `losses`: oldest first, and those of the quorum before the others.
-    `ends`: the events with which it was over; empty if no end is known. `words`: last words about it."""
+    """A failure, together with all further failures that happened before the cluster had recovered.
+
+    `losses`: the LOSS events, oldest failure first. For each failure, the events of nodes that kept their lease come first.
+    `ends`: the OVER events; empty if no end is known. `words`: the LAST_WORDS events, which explain why a node may have been
+    reset.
+    """
 
     id: str
     losses: list[Row] = field(default_factory=list)
@@ -46,7 +50,7 @@ class Incident:
 
     @property
     def began(self) -> datetime:
-        """The last sign of life, by the wall clock of the first witness."""
+        """The time of the last message from the lost nodes, by the wall clock of the node that reported the first loss."""
         return self.losses[0]["time"] - timedelta(milliseconds=int(self.losses[0]["fields"]["silent_ms"]))
 
     @property
@@ -55,7 +59,7 @@ class Incident:
 
     @property
     def witnesses(self) -> list[Row]:
-        """The losses as the quorum saw them. If no node kept its lease, as the first node saw them."""
+        """The LOSS events of one node for each failure: a node that kept its lease, or else the first node in `losses`."""
         first = dict[str, Row]()
         for each in self.losses:
             first.setdefault(each["fields"]["incident"], each)
@@ -71,7 +75,7 @@ class Incident:
 
 
 class Step(NamedTuple):
-    """An event, `ms` milliseconds after the last sign of life."""
+    """An event in a timeline, `ms` milliseconds after the start of the incident."""
 
     ms: int
     row: Row
@@ -121,8 +125,11 @@ def incidents(marks: Sequence[Row]) -> list[Incident]:
 
 
 def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
-    """Return the ends in the first view that had any, and that of its master. A node that was away reports its end much later.
-    Nothing is over while the master is among the `awaited` nodes and has reported no end: its service may not run yet."""
+    """Select the OVER events that end an incident: the events of the earliest view that has any, and of that view's master.
+
+    Other events are ignored, because a node that was away reports the end much later. Returns [] while the master is in
+    `awaited` and has not reported the end, because its service may not run yet.
+    """
     if not ends:
         return []
     first = min(ends, key=lambda each: epoch_of(each["fields"]["epoch"]))["fields"]
@@ -133,8 +140,8 @@ def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
 
 
 def timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
-    """Return the events of an incident, each cause before its effects. Without an end, they stop at the next incident, `until`.
-    Events of a boot that cannot be joined with the others are left out."""
+    """Return the events of an incident, each cause before its effects. If the incident has no end, the list stops at the next
+    incident, `until`. Events of a boot are omitted if its clock cannot be aligned with the other clocks."""
     limits = incident.ends or (until.losses[:1] if until is not None else [])
     rows = {(each["process"], each["number"]): each for each in (*events, *incident.losses, *limits)}
     boots = defaultdict[Boot, list[Row]](list)
@@ -171,7 +178,7 @@ def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
 
 
 def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int]:
-    """Return the times of the events that other nodes got at the same moment. Events before `since` do not count: they may be
+    """Return the times of the events that other nodes got at the same moment. Events before `since` are ignored: they may be
     weeks old, and clocks drift."""
     found, connected = {}, True
     for each in rows:
@@ -184,7 +191,8 @@ def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int
 
 
 def _merged(queues: list[deque[Step]]) -> list[Step]:
-    """Merge the steps of all boots by time. A step whose cause has not come yet waits for it, and gets its time."""
+    """Merge the steps of all boots by time. A step that would precede its cause is moved after it, and gets
+    the cause's time."""
     causes = {cause[0]: cause for cause in CAUSES.values()}
 
     def key(step: Step, table: dict[str, tuple[str, ...]]) -> tuple[str | None, ...] | None:
@@ -204,7 +212,7 @@ def _merged(queues: list[deque[Step]]) -> list[Step]:
 
 
 def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
-    """Return what the incident cost each VM, by name. A VM that was lost twice counts from the first loss to its last start."""
+    """Return the outage of each VM, sorted by name. If a VM was lost twice, its outage is from first loss to last start."""
     found, lost = dict[str, Outage](), incident.lost
     for ms, row in steps:
         code, fields, name = row["code"], row["fields"], row["fields"].get("vm", "")

@@ -26,7 +26,7 @@ NOWHERE = slice(0, 0)
 
 
 class Queued(NamedTuple):
-    """An event with its key. `born_ns`: when its process started, on the monotonic clock. The tuples sort by age."""
+    """An event with its key. `born_ns`: when its process started, on the monotonic clock. Sorting puts the oldest first."""
 
     born_ns: int
     process: str
@@ -35,7 +35,7 @@ class Queued(NamedTuple):
 
 
 class Intake:
-    """The file at `path`. `left`: the events of former processes with their places, oldest first.
+    """The mapped file at `path`. `left`: the events of former processes with their byte ranges, oldest first.
 
     Raises OSError, with EINVAL if the file is on a disk: there, a write to its memory could make the event loop wait.
     Only one thread at a time may call `put`. Another thread may call `erase` meanwhile.
@@ -44,8 +44,8 @@ class Intake:
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
-            fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)  # only tmpfs knows this call
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # lasts as long as the mapping
+            fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)  # fails unless the file is on tmpfs
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the lock lasts as long as the mapping
             os.posix_fallocate(descriptor, 0, SIZE)  # else a full tmpfs would end the process with SIGBUS
             self._memory = mmap.mmap(descriptor, SIZE)
         self.left: list[tuple[Queued, slice]] = []
@@ -62,7 +62,7 @@ class Intake:
         self._memory.madvise(mmap.MADV_DONTNEED)
 
     def put(self, event: Queued) -> slice:
-        """Keep an event, and return its place; NOWHERE if the file is full."""
+        """Write an event to the file and return its byte range, or NOWHERE if the file is full."""
         line = json.dumps(event, default=asdict).encode() + b"\n"
         for start in (self._last.stop if self._memory[self._last.start] else 0, 0):
             place = slice(start, start + len(line))
@@ -72,5 +72,5 @@ class Intake:
         return NOWHERE
 
     def erase(self, place: slice) -> None:
-        """Forget an event, because a database has it."""
+        """Erase an event that has been stored in a database."""
         self._memory[place] = bytes(place.stop - place.start)

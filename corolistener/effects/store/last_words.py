@@ -1,7 +1,8 @@
-"""Last words: why this node may be reset or fenced, in a small file that is on the disk before that happens.
+"""The file `last-words`, which records why this node may be reset or fenced. It is written before the reset happens.
 
-The log and the store do not wait for the disk, so a reset costs them exactly the seconds that explain it. This file is synced.
-It is written as soon as the node is in danger, and removed when the danger is over. A thread does both: a disk may hang.
+The log and the store do not wait for the disk, so a reset loses the last entries, which would explain it. This file is synced.
+It is written as soon as the node is in danger, and removed when the danger is over. A separate thread does both, because a disk
+may hang.
 """
 
 import contextlib
@@ -19,7 +20,7 @@ Words = dict[str, str]
 
 
 def read(directory: str) -> Words:
-    """Return the words in the state directory; empty if there are none, or if they are damaged. Blocks."""
+    """Return the fields of the file `last-words` in the state directory; empty if the file is missing or damaged. Blocks."""
     with contextlib.suppress(OSError, ValueError, AttributeError):
         found = json.loads(files.read(Path(directory, NAME), SIZE_MOST, follow=False)[0])
         return {name: str(value) for name, value in found.items()}
@@ -27,7 +28,7 @@ def read(directory: str) -> Words:
 
 
 class WordsFile:
-    """The file in the state directory. `failed` is called in the thread, with the reason, when writing begins to fail."""
+    """Writes the file `last-words`. `failed` is called with the reason, in the writer thread, when writing begins to fail."""
 
     def __init__(self, directory: str, failed: Callable[[str], None]) -> None:
         self._path, self._failed = Path(directory, NAME), failed
@@ -37,13 +38,13 @@ class WordsFile:
         self._thread.start()
 
     def put(self, words: Words) -> None:
-        """Replace the words. Empty words remove the file. Never waits."""
+        """Replace the content of the file, or remove the file if `words` is empty. Never blocks."""
         self._words = words
         if self._waiting.empty():
             self._waiting.put(True)
 
     def close(self, limit_s: float) -> None:
-        """Wait for the disk, for at most this time."""
+        """Stop the thread. Waits at most `limit_s` for pending writes."""
         self._waiting.put(False)
         self._thread.join(limit_s)
 

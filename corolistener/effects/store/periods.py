@@ -1,4 +1,4 @@
-"""Keeps the tables of periods up to date (see `schema`). They follow from the events, in the same transaction."""
+"""Keeps the tables of periods up to date (see `schema`). They are derived from the events, in the same transaction."""
 
 import contextlib
 import json
@@ -54,7 +54,7 @@ def _apply(run: Run, event: Row) -> None:
 
 
 def _states(event: Row) -> Iterator[tuple[str, Row, Row]]:
-    """Yield table, key and values of the rows that are true from this event on. No values: no row with this key is true."""
+    """Yield (table, key, values) for each row that is valid from this event on. Empty values only end the current period."""
     text = event["fields"]["answer"]
     answer = json.loads(text)
 

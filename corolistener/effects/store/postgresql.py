@@ -11,7 +11,7 @@ from corolistener.effects.store.record import HEAD, check, connecting
 from corolistener.effects.store.schema import VERSION, create
 
 UPGRADE_LOCK = 0x434C5354
-"""Advisory lock of PostgreSQL: several nodes may want to upgrade the schema at the same time."""
+"""Id of the PostgreSQL advisory lock for schema upgrades, which several nodes may attempt at the same time."""
 
 
 class Postgresql:

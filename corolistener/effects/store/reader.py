@@ -35,8 +35,11 @@ class Row(TypedDict):
 
 
 class Past(NamedTuple):
-    """What the node `observer` knew at some time, as daemon/overview describes it. `vm`: None if it did not know the VM.
-    `last`: the time of its last event before. `alive`: whether the same process wrote the next event; None without one."""
+    """The state of the cluster as the node `observer` saw it at a given time, in the format of daemon/overview.
+
+    `vm`: None if the observer did not know the VM. `last` is the time of the observer's last event before the given time.
+    `alive` is True if the same daemon process also wrote the next event, and None if there is no next event.
+    """
 
     observer: int
     last: datetime
@@ -55,7 +58,7 @@ class Span(NamedTuple):
 
 
 BEFORE = 100
-"""How many log entries a span has before its start."""
+"""How many log entries before the start event are included in a span."""
 COLUMNS = tuple(Row.__annotations__)
 EMPTY = "no daemon has written to this store yet"
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
@@ -63,8 +66,8 @@ SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'"
 
 
 class Wanted(NamedTuple):
-    """A filter for events. None: all. `node`: it has written the entry, or the entry names it. Entries with the severity
-    DEBUG need `details`, or their code in `codes`."""
+    """A filter for events. An unset field matches all events. `node` matches entries that this node wrote or that name
+    it. Entries with the severity DEBUG need `details`, or their code in `codes`."""
 
     since: datetime | None = None
     until: datetime | None = None
@@ -145,7 +148,7 @@ class Reader:
         return self._events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.conditions()], f"id LIMIT {most}")
 
     def pasts(self, time: datetime, vm: str | None) -> list[Past]:
-        """Return what the nodes knew at this time. Those whose daemon did not run are missing."""
+        """Return the cluster state as each node saw it at this time. Nodes whose daemon did not run are omitted."""
 
         def answers(table: str, condition: str = "true", *values: object) -> list[tuple[int, Any]]:
             sql = f"SELECT observer, answer FROM {table} WHERE since <= ? AND (until IS NULL OR until > ?) AND {condition}"

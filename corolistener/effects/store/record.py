@@ -1,4 +1,4 @@
-"""What the daemon gives to the store, and what its writer and its readers share. Imports no database library, because the event
+"""Types and constants that the daemon and the store's writer and readers share. Imports no database library, because the event
 loop uses this module."""
 
 import json
@@ -28,8 +28,8 @@ POSTGRESQL: dict[str, str | int] = {
 
 
 class Moment(NamedTuple):
-    """The time and place in history of an event. `wall`: seconds since 1970. `boot_ms`: ms since this machine booted.
-    `ring`: the ring of this node, None if the event has nothing to do with it."""
+    """The timestamps and the ring id of an event. `wall`: seconds since 1970. `boot_ms`: ms since this machine booted. `ring`:
+    the ring of this node, None if the event has nothing to do with it."""
 
     wall: float
     boot_ms: int
@@ -61,7 +61,8 @@ class Place(NamedTuple):
 
 
 class Limits(NamedTuple):
-    """Events that are older than `days` are deleted, and the oldest ones if there are more than `events`."""
+    """Retention limits: the maximum age of an event in `days`, and the maximum number of `events`. The oldest events are
+    deleted first."""
 
     days: int
     events: int
@@ -83,19 +84,19 @@ def for_sqlite(value: object) -> object:
 
 
 def from_sqlite(event: dict[str, Any]) -> dict[str, Any]:
-    """Return the columns of an event with their types. SQLite has neither times nor JSON."""
+    """Convert the time and the fields of an event from text to Python values. SQLite has no types for times or JSON."""
     return event | {"time": datetime.fromisoformat(event["time"]).replace(tzinfo=UTC), "fields": json.loads(event["fields"])}
 
 
 def check(version: str, place: str) -> None:
-    """Raise ConfigError if a newer corolistener has written the store. `version`: that of its schema."""
+    """Raise ConfigError if a newer corolistener has written the store. `version` is the store's schema version."""
     if version > HEAD:
         why = f"a newer corolistener has written this store (schema {version}, this one knows {HEAD}): use that one"
         raise ConfigError(place, 0, why)
 
 
 def connecting(url: str) -> dict[str, str | int]:
-    """Return the settings of a connection to PostgreSQL that its URL leaves open. With them, no call waits for a dead server
-    for ever."""
+    """Return our defaults for the PostgreSQL connection options that the URL does not set. They ensure that calls to a dead
+    server time out."""
     given = parse_qs(urlsplit(url).query)
     return {name: value for name, value in POSTGRESQL.items() if name not in given}

@@ -1,8 +1,8 @@
 """Writes events to the store in threads of its own, so that no decision waits for a disk or a server.
 
 One thread writes every event to the local SQLite file. With a PostgreSQL database, a second thread moves them there: it stores
-them, and then deletes them from the file. If it is killed between the two, it stores them again, and the database ignores
-events that it has. So each event arrives once, and those of a node in their order.
+them, and then deletes them from the file. If it is killed between these steps, it stores them again, and the database ignores
+duplicates. So each event is stored once, and the events of a node keep their order.
 
 Until an event is in the file, it is also in the intake, where the next process finds it after a kill.
 """
@@ -27,7 +27,7 @@ from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.record import Limits, Place, Record, storable
 
 MOST = 10_000
-"""Events that may wait in memory for the disk."""
+"""Maximum number of events that are queued in memory for the disk."""
 BATCH = 500
 AGAIN_S = 2.0
 """Interval between attempts to write to a database that fails, and between connections to a remote database."""
@@ -47,8 +47,8 @@ class Origin(NamedTuple):
 
 
 class Recorder:
-    """Takes events from the start to the end of a daemon. Any thread may call `add`, also before `start`. It never waits for
-    a disk. `intake`: the path of the file for effects/store/intake, if one is wanted."""
+    """Records events during the whole life of a daemon. Any thread may call `add`, also before `start`. It never waits for a
+    disk. `intake`: the path of the file for effects/store/intake, if one is wanted."""
 
     def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say, intake: Path | None = None) -> None:
         self._place, self._limits, self._origin, self._say = place, limits, origin, say
@@ -72,7 +72,7 @@ class Recorder:
             self._waiting.put(self._intake.left.pop(0))
 
     def add(self, record: Record) -> None:
-        """Queue an event. If MOST events wait, it is lost, and a later entry says how many were."""
+        """Queue an event. If the queue is full (MOST), drop the event. A later log entry reports the number of lost events."""
         if self._waiting.qsize() < MOST:
             with self._adding:  # the numbers must be in the order of the queue
                 event = Queued(self._born_ns, self._process, next(self._numbers), record)
@@ -86,14 +86,14 @@ class Recorder:
         self._writer.start()
 
     def close(self, limit_s: float) -> None:
-        """Write what waits, for at most this time. Events that a remote database did not get are in the local file."""
+        """Flush the queue, for at most `limit_s`. Events that did not reach the remote database stay in the local file."""
         end = time.monotonic() + limit_s
         if self._writer.ident is None:
             self.start()
         self._closing.set()
         self._waiting.put(None)  # wakes the thread
         self._writer.join(limit_s)
-        if (left := len(self._taken) + self._waiting.qsize() - 1) > 0:  # the None is no event
+        if (left := len(self._taken) + self._waiting.qsize() - 1) > 0:  # minus 1 for the None that wakes the thread
             self._say("events-lost", events=left, why="the daemon ends; after a restart, the next one may still store them")
         self._arrived.set()
         if self._mover.ident is not None:
@@ -116,14 +116,14 @@ class Recorder:
             self._taken = []
             if lost := next(self._refused) - told:
                 self._say("events-lost", events=lost, why=f"{MOST} events waited for the disk")
-            told += lost + 1  # `next` has counted this question too
+            told += lost + 1  # reading the counter with `next` has also incremented it
             if self._place.remote and self._mover.ident is None:
                 self._mover.start()
             self._arrived.set()
         local.succeed(lambda database: database.close())
 
     def _take(self) -> None:
-        """Wait for events, and take some of them."""
+        """Wait for an event, then take up to BATCH events from the queue."""
         self._taken = [self._waiting.get()]
         while len(self._taken) < BATCH and not self._waiting.empty():
             self._taken.append(self._waiting.get())
@@ -165,7 +165,7 @@ class Recorder:
             self._closing.wait(AGAIN_S)
 
     def _move_all(self, remote: Database) -> None:
-        """Move all events. It opens a connection each time: one that is kept could be dead when it is needed again."""
+        """Move all local events to the remote database. Each call connects again, because an idle connection could be dead."""
         with closing(Database(self._place.local, self._limits)) as local, closing(remote):
             while rows := local.oldest(BATCH):
                 last = rows[-1]["id"]
@@ -176,7 +176,7 @@ class Recorder:
 
 
 class _Attempts:
-    """Uses one database. Reports when this begins to fail, and when it succeeds again."""
+    """Runs operations on one database. Logs when they begin to fail, and when they succeed again."""
 
     def __init__(self, place: str, limits: Limits, say: Say, spool: bool = False) -> None:
         self._database, self._say = Database(place, limits, spool), say
@@ -185,7 +185,7 @@ class _Attempts:
     def succeed(self, work: Callable[[Database], None]) -> bool:
         try:
             work(self._database)
-        except Exception as error:  # noqa: BLE001 - whatever it is: the thread must go on, and the log must say it
+        except Exception as error:  # noqa: BLE001 - the thread must survive any error, and log it
             if str(error) != self._why:
                 self._why = str(error)
                 self._say("events-not-stored", why=self._why)

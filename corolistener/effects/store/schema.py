@@ -1,6 +1,8 @@
-"""The tables of the store. A new store is made from them: Alembic, which upgrades a store, costs 9 MB of memory.
+"""The tables of the store. A new store is created directly from them, because importing Alembic costs 9 MB of memory. A test
+checks that Alembic's migrations give the same schema. `python -m corolistener.effects.store.schema` regenerates sqlite.sql.
 
-A test compares the results of both ways. `python -m corolistener.effects.store.schema` writes sqlite.sql again."""
+A test compares the results of both ways. `python -m corolistener.effects.store.schema` writes sqlite.sql again.
+"""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -72,8 +74,8 @@ entry that is sent twice is stored once. `id` grows in the order of arrival, `bo
 
 
 def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
-    """Return a table whose rows the node `observer` knew to be true from `since` to `until`, by its own clock. `until` is NULL
-    while the row is true. An observer has at most one such row for each `key`."""
+    """Define a table of periods. A row is a state that the node `observer` saw from `since` to `until`, by its own clock.
+    `until` is NULL for the current state. An observer has at most one current row for each `key`."""
     return Table(
         name,
         METADATA,
@@ -89,7 +91,7 @@ def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
 MASTERSHIP = _periods("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
 NODE = _periods("node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON)
 VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
-"""In these three tables, `answer` has all facts that `why` needs (daemon/overview)."""
+"""In these three tables, the column `answer` contains all facts that the command `why` needs (daemon/overview)."""
 PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
 OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
 """VMs that should run and that no node is starting."""
@@ -112,7 +114,7 @@ def create(connection: Connection) -> None:
 
 
 def for_new_file() -> str:
-    """Return the text of sqlite.sql: what `create` does in an SQLite file."""
+    """Return the text of sqlite.sql: the statements that `create` runs for an SQLite file."""
     with create_engine("sqlite://").begin() as connection:
         create(connection)
         made = connection.exec_driver_sql(

@@ -1,5 +1,5 @@
-"""Questions to a store, and their answers. They are the same for this node's store and for that of another node, to which they
-travel with `config pull` (wire/pull). A store can have the events of several nodes."""
+"""Queries to a store, and their answers. Local and remote stores use the same queries. A remote query is sent with the protocol
+of `config pull` (wire/pull). A store can contain the events of several nodes."""
 
 import zlib
 from contextlib import closing
@@ -28,8 +28,8 @@ class Newest(msgspec.Struct, frozen=True, tag=True):
 
 
 class During(msgspec.Struct, frozen=True, tag=True):
-    """Asks for the events of `ms` milliseconds (None: until now) after each node noticed an incident, or came back after it.
-    If there are too many, those with `codes` are preferred."""
+    """Asks for each node's events from when it noticed an incident, or returned after it, for `ms` milliseconds (None: until
+    now). If there are too many events, events with `codes` are preferred."""
 
     incident: str
     ms: int | None
@@ -37,7 +37,7 @@ class During(msgspec.Struct, frozen=True, tag=True):
 
 
 class At(msgspec.Struct, frozen=True, tag=True):
-    """Asks what each node knew at a time of its own clock: about the cluster, and about this VM."""
+    """Asks for the state of the cluster and of `vm`, as each node saw it at `time` on its own clock."""
 
     time: datetime
     vm: str | None = None
@@ -56,7 +56,7 @@ _question, _sent = msgspec.msgpack.Decoder(Question), msgspec.msgpack.Decoder(Se
 
 
 def encoded(question: Question) -> bytes:
-    """Return the bytes that ask another node."""
+    """Encode a query for another node."""
     return msgspec.msgpack.encode(question)
 
 
@@ -105,7 +105,7 @@ def _during(reader: Reader, question: During) -> Sent:
 
 
 def received(answer: bytes) -> Sent:
-    """Return what another node has answered. Raises PeerError."""
+    """Decode the answer of another node. Raises PeerError."""
     if not answer:
         raise PeerError(0, "it sends no events: its store is off or cannot be read, or it has another version")
     try:

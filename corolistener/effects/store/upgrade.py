@@ -24,5 +24,5 @@ def upgrade(connection: Connection) -> None:
 def upgrade_file(path: Path) -> None:
     """Upgrade an SQLite file in one transaction, so that a kill cannot leave half of a schema."""
     with create_engine(URL.create("sqlite", database=str(path)), poolclass=NullPool).begin() as connection:
-        connection.exec_driver_sql("BEGIN IMMEDIATE")  # the module sqlite3 begins none for changes of the schema
+        connection.exec_driver_sql("BEGIN IMMEDIATE")  # sqlite3 does not begin a transaction for schema changes
         upgrade(connection)

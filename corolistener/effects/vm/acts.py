@@ -1,7 +1,7 @@
 """The operations on a VM, one function per action. Everything here blocks: it runs in a thread, and may hang there.
 
-`Call.given_up` is checked before every step that cannot be undone, because the caller may have left while the step before hung.
-libvirt's own errors are raised unchanged.
+`Call.given_up` is checked before every step that cannot be undone, because the caller may have stopped waiting while the
+previous step hung. libvirt's own errors are raised unchanged.
 """
 
 import contextlib
@@ -51,7 +51,7 @@ NO_TLS = (
     " or write migrate_tls = false in [vms]"
 )
 KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
-"""Keeps what cannot be restored: firmware variables and the state of a TPM."""
+"""Flags for undefining a VM that keep data that cannot be restored: firmware variables and the state of a TPM."""
 HOPELESS = frozenset(
     {
         libvirt.VIR_ERR_CONFIG_UNSUPPORTED,  # the machine type, a device, the CPU mode
@@ -63,7 +63,8 @@ HOPELESS = frozenset(
         libvirt.VIR_ERR_NO_NETWORK,
     }
 )
-"""libvirt's errors that mean: this node cannot start this definition, however often it tries. All others may pass."""
+"""libvirt's permanent errors: this node cannot start this definition, and retries do not help. Other errors
+may be transient."""
 ABSENT = Outcome(Result.DONE, facts=(("absent", "yes"),))
 DONE = Outcome(Result.DONE)
 
@@ -71,7 +72,7 @@ Text = Callable[[VmName, str], bytes]
 Keep = Callable[[VmName, bytes], None]
 """Stores the text of a definition that is about to be replaced."""
 Guard = Callable[[Domain, bool], str]
-"""Returns why a domain is not ours, "" if it is. With True the domain is read again, even if its state is known."""
+"""Returns why the cluster does not manage a domain, or "". If the second argument is True, the cached state is not used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +99,7 @@ class Call:
 
 
 def is_other(domain: Domain, uuid: str) -> bool:
-    """Whether the domain is not the VM with this UUID. '' means that the UUID is unknown: then False."""
+    """Whether the domain has a different UUID. Returns False if `uuid` is '' (unknown)."""
     return bool(uuid) and domain.UUIDString() != uuid
 
 
@@ -117,7 +118,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
             raise EffectError("StartVm", f"it would not be ours: {why}")
         outcome = DONE
         if domain.hasManagedSaveImage():
-            # libvirt would continue with that memory, even if the VM's disks have been used elsewhere since.
+            # libvirt would restore the saved memory, even if the VM's disks have been used elsewhere since.
             if not 0 < (generation := saved(domain)) < action.generation:
                 use, discard = (commands.virsh(verb, domain.name()) for verb in ("start", "managedsave-remove"))
                 return Outcome(Result.REFUSED, f"its memory was saved here: `{use}` continues with it, `{discard}` discards it")
@@ -134,7 +135,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
 
 
 def _defined(call: Call, connection: Connection, domain: Domain | None, action: StartVm, text: Text, keep: Keep) -> Domain:
-    """The domain with the definition that the action names. If it names none, the present definition is used.
+    """Define the domain as the action specifies, and return it. If the action names no definition, the present one is used.
 
     An existing definition of the same VM is replaced, after its text has been stored.
     """
@@ -162,7 +163,7 @@ def _defined(call: Call, connection: Connection, domain: Domain | None, action: 
 
 
 def _same(connection: Connection, action: StartVm) -> Domain | None:
-    """The same VM under another name: a user renamed it, or an older definition was left over. Otherwise None."""
+    """Return the domain with the VM's UUID but another name, or None. It was renamed by a user, or is an old definition."""
     if not action.vm.uuid:
         return None
     try:
@@ -175,7 +176,7 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 
 
 def _create(call: Call, domain: Domain) -> None:
-    """Create an instance that executes nothing. libvirt's test hypervisor has no such flag, but executes nothing anyway."""
+    """Create a suspended instance. libvirt's test hypervisor cannot start a VM paused, but it runs no guest code anyway."""
     if call.lines.kind == ALONE:
         domain.create()
         domain.suspend()
@@ -195,7 +196,7 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
 
 
 def mark(call: Call, action: MarkVm) -> Outcome:
-    """Label the instance with a generation and the reason of its pause. 0 without a reason removes the label."""
+    """Label the instance with a generation and the reason of its pause. Generation 0 without a reason removes the label."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("MarkVm", "there is no copy of it here")
@@ -227,7 +228,8 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
 def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> Outcome:
     """Suspend the VM, and ensure that it does not resume by itself.
 
-    `starting`: we are starting it, which ends with a suspended instance. `migrating`: we are migrating it; that is aborted.
+    `starting`: our start of the VM is in flight, and will leave it suspended. `migrating`: our migration of the VM is in
+    flight, and must be aborted.
     """
     with call.lines.line() as connection:
         domain = find(connection, action.name)
@@ -243,7 +245,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
                 return DONE
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
                 if _incoming(domain, reason):
-                    # It would run as soon as the other node has sent everything. Only destroying it prevents that.
+                    # The instance would run as soon as the other node has sent everything. Only destroying it prevents that.
                     domain.destroy()
                     return Outcome(Result.DONE, facts=(("incoming", "destroyed"),))
                 if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and domain.state()[0] == state:
@@ -313,7 +315,7 @@ def stop(call: Call, action: StopVm) -> Outcome:
 
 
 def _forget(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome:
-    """Undefine the VM, but keep what cannot be restored: firmware variables, a TPM, a saved memory, snapshots."""
+    """Undefine the VM, but keep data that cannot be restored: firmware variables, a TPM, a saved memory, snapshots."""
     domain = find(connection, action.name)
     if domain is None or is_other(domain, action.uuid) or not domain.isPersistent():
         return outcome
@@ -322,7 +324,7 @@ def _forget(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome
 
 
 def _undefine(domain: Domain) -> str:
-    """Undefine a domain, but keep what cannot be restored. Returns why that failed, or ''."""
+    """Undefine a domain, but keep data that cannot be restored. Returns why that failed, or ''."""
     for flags in dict.fromkeys((KEEP, libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM, 0)):
         try:
             domain.undefineFlags(flags)
@@ -339,7 +341,7 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
         if domain is None or not active(domain):
             return ABSENT
         call.step("ShutDownVm")
-        with contextlib.suppress(libvirt.libvirtError):  # after a restart, the daemon must know that it asked for this
+        with contextlib.suppress(libvirt.libvirtError):  # a restarted daemon must know that it requested the shutdown
             _mark(domain, texts.content(domain.XMLDesc(0)).generation, ending=True)
         domain.shutdown()
     return DONE
@@ -393,7 +395,7 @@ def edit(call: Call, action: EditVm) -> Outcome:
 
 
 def define(lines: Lines, text: bytes) -> None:
-    """Give libvirt this definition."""
+    """Define a VM in libvirt from this XML text."""
     with lines.line() as connection:
         connection.defineXML(text.decode())
 

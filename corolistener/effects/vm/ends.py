@@ -1,8 +1,8 @@
 """Determines why an instance ended: a user ended it, we ended it, or it failed or moved.
 
 libvirt first reports SHUTDOWN: either the guest turned itself off, or the node told QEMU to end. STOPPED follows. If a call to
-libvirt destroyed, shut down or saved the VM, a user wanted that. A crash, a killed QEMU and a migration are no user's decision.
-An end that we requested is ours.
+libvirt destroyed, shut down or saved the VM, a user wanted that. A crash, a killed QEMU and a migration are not a user's
+decision. Neither is an end that this daemon requested.
 """
 
 import math
@@ -13,9 +13,9 @@ import libvirt
 from corolistener.ids import VmName
 
 STOPPED_S = 10.0
-"""After we have destroyed an instance, libvirt's event arrives within this time."""
+"""Maximum delay of libvirt's event after we have destroyed an instance."""
 SHUT_DOWN_S = 900.0
-"""If a guest shuts down later than this after our request, it does so for another reason."""
+"""How long after our request a guest's shutdown is still attributed to that request."""
 WILFUL = (
     libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN,
     libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED,
@@ -31,7 +31,7 @@ REMEMBERED = {
     libvirt.VIR_DOMAIN_SHUTOFF_FAILED: False,
     libvirt.VIR_DOMAIN_SHUTOFF_MIGRATED: False,
 }
-"""Whether a user ended a VM, by libvirt's reason for its shut-off state. A restart of libvirtd deletes the reason."""
+"""Maps libvirt's reason for the shut-off state to whether a user ended the VM. A restart of libvirtd deletes the reason."""
 
 
 class Ends:
@@ -44,11 +44,11 @@ class Ends:
         self._ended: dict[VmName, bool] = {}
 
     def ask(self, name: VmName, within_s: float = math.inf) -> None:
-        """We end the instance, within this time from now."""
+        """Record that we requested the end of the instance. An end in the next `within_s` seconds is attributed to us."""
         self._asked[name] = self._clock() + within_s
 
     def begin(self, name: VmName) -> None:
-        """We start the VM, so earlier requests to end it no longer apply."""
+        """Record that we start the VM. Earlier requests to end it no longer apply."""
         self._asked.pop(name, None)
 
     def shutdown(self, name: VmName, detail: int) -> None:

@@ -23,7 +23,8 @@ from corolistener.ids import VmName
 
 VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | MigrateVm | ShutDownVm | EditVm
 SLOW_MOST = 8
-"""libvirtd has 20 workers for all clients. If starts and migrations hang, this limit leaves workers for urgent calls."""
+"""Maximum number of concurrent slow calls. libvirtd has 20 workers for all clients. If starts and migrations hang, this limit
+leaves workers for urgent calls."""
 PROGRESS_S = 1.0
 ABORT_S = 0.5
 T = TypeVar("T")
@@ -97,7 +98,7 @@ class Flights:
     ) -> Outcome:
         """Run `work` in a thread, and call `back` when it has returned. If cancelled, the thread is notified and continues.
 
-        At most SLOW_MOST `slow` calls run at once. Each counts until it has returned, even if no caller waits for it.
+        At most SLOW_MOST `slow` calls run at once. Each keeps its slot until it has returned, even if no caller waits for it.
         """
         if slow:
             await self._slow.acquire()

@@ -44,15 +44,15 @@ T = TypeVar("T")
 AGAIN_S, AGAIN_MOST_S = 0.1, 3.0
 LOOKS_MOST = 4
 LOOK_S, LIST_S = 15.0, 60.0
-"""Timeouts. libvirt reads only its own memory for these calls: if they take longer, it hangs, even if it sends keepalives."""
+"""Timeouts for reading one VM and all VMs. libvirt answers from memory, so a longer wait is a hang, despite keepalives."""
 CLOSE_S = 5.0
 REFRESH_S = 60.0
-"""Interval of a full check: libvirt reports no change of memory or cpus in a definition, and the kernel no dead server."""
+"""Interval of a full check. No event reports changed memory or cpus in a definition, or a dead storage server."""
 LACKS_S = 5.0
-"""Interval of a check while this node lacks something that VMs need."""
+"""Interval between capacity measurements while a need of a VM, such as a bridge, is missing on this node."""
 
 FACTS = {"defined": "vm-definition-stays", "discarded": "vm-memory-discarded"}
-"""The log entries for facts of an outcome."""
+"""Maps the facts of an outcome to log codes."""
 
 Tell = Callable[[str, Mapping[str, object]], None]
 
@@ -179,8 +179,8 @@ class Hypervisor:
                 self._look_at(name)
 
     async def _watch_files(self, lines: Lines) -> None:
-        """For REFRESH_S, read every VM again whose definition libvirt has rewritten. Look more often for what VMs need and this
-        node lacks: an administrator may be adding it."""
+        """For REFRESH_S seconds, read each VM again when libvirt rewrites its definition. While a need of a VM is missing here,
+        also measure the capacity every LACKS_S, because an administrator may be adding it."""
         end = asyncio.get_running_loop().time() + REFRESH_S
         while asyncio.get_running_loop().time() < end:
             await asyncio.sleep(EVERY_S)
@@ -252,16 +252,16 @@ class Hypervisor:
         self._look_at(name)
 
     def need(self, needs: frozenset[str]) -> None:
-        """Set what the VMs of the ledger need from a node. The capacity reports which of it is missing here."""
+        """Set the needs of the ledger's VMs. The capacity reports the needs that this node lacks."""
         if needs != self._room.needs:
             self._room.needs = needs
             if self._lines is not None:
                 self._spawn(self._remeasure(self._lines))
 
     def manage(self, names: Mapping[str, VmName]) -> None:
-        """Set the VMs of the ledger, by UUID. Only that identifies the process of a VM that libvirt has lost completely."""
+        """Set the ledger's VMs, by UUID. Only this map can identify the process of a VM that libvirt has lost completely."""
         if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
-            self._lost.set()  # the next connection ends the process
+            self._lost.set()  # force a reconnect, which ends the orphaned process
         self._managed = names
 
     async def _remeasure(self, lines: Lines) -> None:
@@ -274,7 +274,7 @@ class Hypervisor:
         """Report every instance. VMs that an action has changed meanwhile are read again first."""
         await self._find_pools(lines)
         turns = dict(self._turns)
-        processes = await detached(leftovers.processes)  # before the survey: a process that starts later is libvirt's own
+        processes = await detached(leftovers.processes)  # before the survey, so that new VMs are not taken for orphans
         sights = await within(LIST_S, lambda: survey(lines, self._rules))
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
             turns = dict(self._turns)
@@ -306,7 +306,7 @@ class Hypervisor:
             self._look_at(name)
 
     async def _define_again(self, lines: Lines, sights: dict[VmName, Sight]) -> None:
-        """Put back the definitions of VMs that run here, if libvirt has lost them while the connection was lost."""
+        """Restore the definitions of running VMs, if libvirt has lost them while we were disconnected."""
         for name, sight in list(sights.items()):
             was = self._sights.get(name)
             runs = sight.observed is not None and sight.observed.state is VmState.RUNNING
@@ -368,7 +368,7 @@ class Hypervisor:
 
     def _tell(self, name: VmName, sight: Sight | None) -> None:
         was = self._sights.get(name)
-        # The look may have begun before the end whose cause is known already: then the next look reports both.
+        # This read may be older than a recorded end of the instance. Then the next read reports the end and its cause.
         there = sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
         by_user = None if there else self._ends.take(name)
         self._notice(name, sight, was)
@@ -388,8 +388,8 @@ class Hypervisor:
             self._observe(InstanceChanged(name, None, by_user))
 
     def _careful(self, observed: ObservedInstance) -> ObservedInstance:
-        """Correct the state for calls in flight. An abandoned resume may still succeed, so the instance counts as running. An
-        abandoned suspend is no user's decision. An instance that we are starting stays suspended until it is resumed."""
+        """Adjust the observed state for calls in flight. After an abandoned resume, report RUNNING: it may still succeed. Do
+        not attribute an abandoned suspend to a user. An instance that we are starting stays suspended until it is resumed."""
         name = observed.vm.name
         if observed.state is VmState.RUNNING:
             self._flights.late.discard(name)
@@ -403,20 +403,20 @@ class Hypervisor:
         return observed
 
     def _name(self, name: VmName, uuid: str, saved: int) -> None:
-        """Report a definition that appeared, disappeared, or now belongs to another VM, and a memory that was saved or used."""
+        """Report a definition that appeared, disappeared or changed its UUID, and any change of the VM's saved memory."""
         if self._named.get(name, ("", 0)) != (uuid, saved):
             self._named.update({name: (uuid, saved)}) if uuid else self._named.pop(name)
             self._observe(DefinitionSeen(name, uuid, saved))
 
     def _define(self, sight: Sight) -> None:
-        """Report the definition before the instance that names it."""
+        """Report a new definition to the core. This must precede the report of the instance that refers to it."""
         definition = sight.observed.vm.definition if sight.observed is not None else ""
         if definition and sight.text and self._defined.get(sight.name) != definition:
             self._defined[sight.name] = definition
             self._observe(Defined(sight.name, definition, sight.text))
 
     def _notice(self, name: VmName, sight: Sight | None, was: Sight | None) -> None:
-        """Log once what an administrator must know about a VM, and turn its autostart off."""
+        """Log each new problem of a VM once, and turn off the autostart of a managed VM."""
         if sight is None:
             return
         if sight.why and (was is None or was.why != sight.why):
@@ -454,7 +454,7 @@ class Hypervisor:
         if lines is None:
             raise EffectError(kind, f"the hypervisor does not answer: {self._why}")
         if isinstance(action, StartVm) and (was := self._sights.get(action.vm.name)) is not None:
-            # The core knows of no instance. A late look must not report the end of the former one as the end of the new one.
+            # Forget the former instance, as the core has. A late read must not report its end as the end of the new instance.
             self._sights[action.vm.name] = replace(was, id=-1, observed=None)
         flight = self._flights.perform(
             action, lines, self._guard(lines), self._definition, self._keep_text, self._settings, self._ends
@@ -483,7 +483,7 @@ class Hypervisor:
         return why
 
     def _landed(self, name: VmName) -> None:
-        """A call has returned: earlier reads are stale, and the VM may have changed."""
+        """Handle the return of a call: mark earlier reads as stale, and read the VM again."""
         self._turns[name] += 1
         self._look_at(name)
 

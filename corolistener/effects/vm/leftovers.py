@@ -21,7 +21,7 @@ def processes() -> dict[str, int]:
             uuid = _uuid(int(process.name))
             if uuid and os.readlink(process / "ns/pid") == here:
                 found[uuid] = int(process.name)
-        except OSError:  # it has ended
+        except OSError:  # the process has ended
             continue
     return found
 
@@ -29,7 +29,7 @@ def processes() -> dict[str, int]:
 def _uuid(pid: int) -> str:
     """The UUID on the command line of a QEMU process that libvirt has started, "" for other processes. Raises OSError."""
     words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
-    # The name of the program says little: Debian's is also /usr/bin/kvm.
+    # Check the arguments, because the program name varies: on Debian it can also be /usr/bin/kvm.
     if b"-uuid" not in words[:-1] or not any(word.startswith(b"guest=") for word in words):
         return ""
     return words[words.index(b"-uuid") + 1].decode(errors="replace")
@@ -42,7 +42,7 @@ def end(pid: int, uuid: str) -> bool:
     except OSError:
         return False
     try:
-        if _uuid(pid) != uuid:  # the number belongs to another process now
+        if _uuid(pid) != uuid:  # the pid belongs to another process now
             return False
         waiting = select.poll()
         waiting.register(process, select.POLLIN)

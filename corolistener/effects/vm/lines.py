@@ -22,10 +22,10 @@ import libvirt
 from corolistener.effects.detached import detached
 
 KEEPALIVE_S, KEEPALIVES = 1, 4
-"""libvirtd counts as lost if it is silent for KEEPALIVE_S * KEEPALIVES seconds and one more."""
+"""Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
 LINES_WARM = 8
 LINES_MOST = 32
-"""libvirtd has 20 workers for all clients: more calls than this would wait there instead of here."""
+"""Maximum number of connections for calls. libvirtd has 20 workers for all clients, so more calls would only wait there."""
 ALONE = "TEST"
 """The type of libvirt's test hypervisor. Its VMs live in this process, in one connection that any thread may use."""
 EVENTS = (
@@ -61,7 +61,7 @@ class Told:
 
 
 Hear = Callable[[Told], None]
-"""Called in libvirt's thread."""
+"""A callback for libvirt's events. It is called in libvirt's thread."""
 
 
 def words(error: Exception) -> str:
@@ -76,7 +76,7 @@ def code(error: Exception) -> int:
 
 
 def plainly(work: Callable[[], T]) -> Callable[[], T]:
-    """`work`, but with a Fault instead of libvirt's error.
+    """Wrap `work` so that it raises Fault instead of libvirtError.
 
     libvirt's error would carry its stack frames out of the thread. They refer to domains, and releasing the last reference to a
     domain may close a connection, which may hang.
@@ -99,7 +99,7 @@ async def within(limit_s: float, work: Callable[[], T]) -> T:
 
 
 class Lines:
-    """The connections to `uri`, for as long as the one that receives events lives. All methods block."""
+    """A pool of connections to `uri`. It is usable while the connection for events is alive. All methods block."""
 
     def __init__(self, uri: str, hear: Hear) -> None:
         self._uri, self._hear = uri, hear
@@ -176,7 +176,7 @@ class Lines:
             _end(connection)
 
     def close(self) -> None:
-        """Close all connections, those in use when their call returns. May hang as long as libvirtd does."""
+        """Close all connections. A connection in use is closed when its call returns. May hang as long as libvirtd does."""
         with self._changed:
             self._closed = True
             idle, self._idle = self._idle, []

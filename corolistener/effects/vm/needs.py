@@ -1,4 +1,4 @@
-"""Reads from a definition what it needs from a node (core/model/needs), and finds which files and devices this node lacks."""
+"""Extracts the needs of a VM from its definition (core/model/needs), and finds which files and devices this node lacks."""
 
 import os
 import re
@@ -13,9 +13,9 @@ KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
 KIB = {"": 1, "k": 1, "kib": 1, "m": 1024, "mib": 1024, "g": 1024**2, "gib": 1024**2}
 ON_DISK = ("file ", "directory ", "hugepages ", "bridge ", "device ")
-"""How the needs begin that the node answers without libvirt."""
+"""Prefixes of the needs that can be checked without libvirt."""
 ENDS = ("serial", "parallel", "console", "channel")
-"""Devices of a VM whose other end is on the node."""
+"""Character devices of a VM that are connected to a file, socket or device on the node."""
 FILES = ("os/kernel", "os/initrd", "os/dtb", "os/loader", "os/acpi/table", "devices/emulator", "devices/rng/backend")
 FILE_ATTRIBUTES = (
     *(("devices/*/rom", "file"), ("sysinfo/entry", "file"), ("devices/graphics/gl", "rendernode")),
@@ -24,7 +24,7 @@ FILE_ATTRIBUTES = (
 
 
 def needs_of(top: Element) -> Iterator[str]:
-    """Yield what the definition needs. Disks are not included: see texts.Disk. Neither are devices that bind the VM."""
+    """Yield the needs of a definition, except disks (see texts.Disk) and devices that bind the VM to its node."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
         yield from sorted(of_cpu(cpu_of(top)))
@@ -66,7 +66,7 @@ def _kib(page: Element) -> int:
 
 
 def _end(end: Element) -> Iterator[str]:
-    """What the node's end of a serial port or channel needs: a device, or the directory of a file that QEMU creates."""
+    """Yield the needs of a serial port or channel: a device on the node, or the directory of a file that QEMU creates."""
     source = end.find("source")
     path = source.get("path", "") if source is not None else ""
     if source is None or not path.startswith("/") or path.startswith("/dev/pts/"):
@@ -79,7 +79,7 @@ def _end(end: Element) -> Iterator[str]:
 
 
 def state_of(top: Element) -> Iterator[tuple[str, str]]:
-    """Yield (what it is, path) for the state that a VM keeps in files besides its disks. libvirt makes lost state anew."""
+    """Yield (description, path) for the state files of a VM other than disks. libvirt creates a missing state file anew."""
     nvram = top.find("os/nvram")
     if nvram is not None:
         source = nvram.find("source")
@@ -91,7 +91,7 @@ def state_of(top: Element) -> Iterator[tuple[str, str]]:
 
 
 def on_disk(need: str) -> bool:
-    """Whether this node has what a need of the kinds ON_DISK names. May hang as long as a disk does."""
+    """Whether the needed file, directory, huge pages or network device exists on this node. Blocks if a disk hangs."""
     kind, _, name = need.partition(" ")
     match kind:
         case "file":

@@ -1,4 +1,4 @@
-"""Finds what a definition needs and this node's libvirt lacks: networks, filters, secrets, CPUs, machine types."""
+"""Finds the needs of VMs that this node's libvirt cannot meet: networks, filters, secrets, CPUs, machine types."""
 
 import contextlib
 from collections.abc import Iterable
@@ -10,11 +10,11 @@ import libvirt
 from corolistener.effects.vm.lines import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
-"""A CPU that every x86 node has, to ask about one feature."""
+"""A minimal CPU model that every x86 node supports. A single feature is tested by adding it to this model."""
 
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
-    """Those of `needs` that libvirt is asked about and that this node does not have. Blocks. Raises libvirtError."""
+    """Return the needs that libvirt reports as missing. Needs of other kinds are ignored. Blocks. Raises libvirtError."""
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
@@ -32,7 +32,10 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
 
 
 def _has(connection: Connection, kind: str, name: str) -> bool:
-    """False also if the driver or the daemon for this kind is missing (virtnetworkd): then a start fails too."""
+    """Whether libvirt has this active network, filter or secret.
+
+    Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
+    """
     try:
         if kind == "network":
             return bool(connection.networkLookupByName(name).isActive())

@@ -1,4 +1,4 @@
-"""This node's capacity for VMs: memory, cpus, the declared storage that it can reach, and what VMs need and it lacks."""
+"""Measures this node's capacity for VMs: memory, cpus, reachable declared storage, and missing needs of VMs."""
 
 import asyncio
 from collections import defaultdict
@@ -26,7 +26,7 @@ class Room:
         self._told: Capacity | None = None
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
         self.needs: frozenset[str] = frozenset()
-        """What the VMs of the ledger need from a node (core/model/needs)."""
+        """The needs of all VMs in the ledger (core/model/needs)."""
         self.lacks: frozenset[str] = frozenset()
         self.measured_at = 0.0
 
@@ -35,7 +35,7 @@ class Room:
         self._told = None
 
     async def measure(self, lines: Lines, pools: frozenset[str]) -> Capacity | None:
-        """The capacity if it has changed, otherwise None. `pools` are the active ones. Raises Fault, TimeoutError."""
+        """The capacity if it has changed, otherwise None. `pools` are the active pools. Raises Fault, TimeoutError."""
 
         needs, declared = self.needs, self._settings.shared_storage
 
@@ -65,8 +65,8 @@ class Room:
         return capacity
 
     async def _find(self, wanted: Iterable[str], place: Callable[[str], str], there: Callable[[str], bool]) -> frozenset[str]:
-        """Return those that are there. Each place has its own thread, because a disk that hangs stops the thread. Thousands of
-        threads would stop the event loop."""
+        """Return the items of `wanted` for which `there` is true. Items are grouped by `place`, with one thread for each group,
+        because a hanging disk blocks its thread. One thread for each of thousands of items would stall the event loop."""
         places = defaultdict[str, list[str]](list)
         for each in wanted:
             places[place(each)].append(each)
@@ -88,6 +88,6 @@ def _present(some: Iterable[str], there: Callable[[str], bool]) -> frozenset[str
 
 
 def _place(need: str) -> str:
-    """Return the kind of a need, and for a file the first directories above it: as a rule, they are on one disk."""
+    """Return a key that groups needs by disk: the kind, and the first two directories of a path, which usually share a disk."""
     kind, _, name = need.partition(" ")
     return " ".join([kind, *name.split("/")[1:-1][:2]])

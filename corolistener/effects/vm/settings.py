@@ -10,7 +10,7 @@ MIGRATE_URIS = {"QEMU": "qemu+tls://{address}/system", "Xen": "xen+tls://{addres
 
 
 class Manage(Enum):
-    """Which VMs are ours. A VM with `manage="no"` in its metadata never is."""
+    """Selects the VMs that the cluster manages. A VM with `manage="no"` in its metadata is never managed."""
 
     SHARED = "shared"
     """VMs with all disks on shared storage, which can therefore be started on another node."""
@@ -21,7 +21,9 @@ class Manage(Enum):
 
 @dataclass(frozen=True, slots=True)
 class VmSettings:
-    """`shared_storage`: directories ("/srv/shared"), "pool:NAME", "rbd:POOL", "rbd" (any pool), "iscsi".
+    """The settings in the section [vms].
+
+    `shared_storage`: directories ("/srv/shared"), "pool:NAME", "rbd:POOL", "rbd" (any pool), "iscsi".
 
     `migrate_uri`: the URI of another node's libvirtd; `{address}` becomes that node's ring address. Empty: MIGRATE_URIS. The
     parameter `unsafe=1` in it is only for labs: it also migrates VMs whose disks libvirt cannot prove to be shared or uncached.

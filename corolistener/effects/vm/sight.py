@@ -33,7 +33,7 @@ PAUSES = {
     libvirt.VIR_DOMAIN_PAUSED_STARTING_UP: Pause.STARTING,
     libvirt.VIR_DOMAIN_PAUSED_SHUTTING_DOWN: Pause.BUSY,
 }
-"""The meaning of libvirt's reasons. All others (migration, dump, save, snapshot) mean BUSY while that job runs."""
+"""Maps libvirt's pause reasons to ours. All other reasons (migration, dump, save, snapshot) mean BUSY while that job runs."""
 REVERTED = (libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_FROM_SNAPSHOT)
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
@@ -53,9 +53,9 @@ class Sight:
     it is reported whatever the settings are.
 
     `id` is libvirt's number of the instance, a new one after every start. `text` is the definition, empty if the VM is not
-    defined here: it was started without one, or is still arriving. `off`: libvirt's reason for the shut-off state. `own`:
-    what only this node has of the VM. `saved`: the generation in the label of its saved memory, 0 without such a memory or
-    label.
+    defined here: it was started without one, or is still arriving. `off`: libvirt's reason for the shut-off state. `own`: the
+    VM's state files that exist only on this node. `saved`: the generation in the label of its saved memory, 0 without such a
+    memory or label.
     """
 
     name: VmName
@@ -123,7 +123,7 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
     if (state, reason) == REVERTED and live.labelled_id != str(number):
-        # The label is as old as the snapshot, but the memory is not outdated: the disks went back with it.
+        # Ignore the old label from the snapshot. The memory is not outdated, because the disks were reverted with it.
         live = replace(live, generation=0, suspended="", ending=False)
     runs = VmState.SUSPENDED if state in STILL else VmState.RUNNING
     pause = paused(domain, state, reason, live)

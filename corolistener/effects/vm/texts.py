@@ -28,7 +28,7 @@ NUMBER = re.compile("[0-9]{1,18}")
 CONTROLLER = re.compile("<controller .*?</controller>")
 MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
-"""A drive that needs no change, or cannot have one: libvirt knows no such policy for images on a network."""
+"""Matches a drive that is already optional, or that cannot be: libvirt has no startupPolicy for network images."""
 POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
 PASSED = {
     "tpm": "devices/tpm/backend[@type='passthrough']",
@@ -36,7 +36,7 @@ PASSED = {
     "input": "devices/input/source",
     "nvdimm": "devices/memory[@model='nvdimm']",
 }
-"""Devices of the node that a definition does not write as `hostdev`."""
+"""XML paths of passed-through devices that do not appear as `hostdev` in a definition."""
 KIB = {"b": 1 / 1024, "bytes": 1 / 1024, "k": 1, "kib": 1, "kb": 1000 / 1024, "m": 1024, "mib": 1024, "mb": 1e6 / 1024}
 KIB |= {"g": 1024**2, "gib": 1024**2, "gb": 1e9 / 1024, "t": 1024**3, "tib": 1024**3, "tb": 1e12 / 1024}
 
@@ -100,8 +100,8 @@ def content(xml: str) -> Content:
 
 
 def _disks(top: Element) -> Iterator[Disk]:
-    """Every disk that a VM needs to run, including the images on which its disks are based. CDs and floppies are no such disks:
-    where their files are missing, the VM starts with an empty drive (`optional_media`)."""
+    """Yield every disk that a VM needs to run, including backing images. CDs and floppies are skipped: if their files are
+    missing, the VM starts with an empty drive (`optional_media`)."""
     for disk in top.iterfind("devices/disk"):
         target = disk.find("target")
         name = target.get("dev", "") if target is not None else ""
@@ -128,7 +128,7 @@ def _disk(target: str, kind: str, source: Element) -> Disk:
 
 
 def writable(xml: bytes) -> tuple[str, ...]:
-    """The places of the disks that a VM writes to and does not share on purpose, in the form that libvirt's hook uses.
+    """The locations of the disks that a VM writes to and does not share on purpose, in the form that libvirt's hook uses.
 
     Images on which others are based (backing store) are not included, because many VMs read them. Empty for b"".
     """
@@ -155,7 +155,7 @@ def _bound(top: Element) -> str:
 
 
 def policy_of(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
-    """The policy in our element, with defaults for missing values, and the errors in it."""
+    """Parse the policy from our metadata element. Returns the policy, with defaults for missing values, and the errors."""
     mistakes: list[str] = []
     if vm is None:
         return Policy(0, 0, frozenset(), frozenset(), frozenset(), None), ()
@@ -191,7 +191,7 @@ def merged(old: Policy, new: Policy) -> Policy:
 
 
 def vm_element(policy: Policy) -> str | None:
-    """Our element of the definition, None if it would be empty."""
+    """Return the XML metadata element that stores the policy in a definition, or None if it would be empty."""
     top = Element("vm")
     if policy.managed is not None:
         top.set("manage", "yes" if policy.managed else "no")
@@ -205,14 +205,14 @@ def vm_element(policy: Policy) -> str | None:
 
 
 def copy_element(generation: int, definition: str, suspended: str = "", ending: bool = False, number: int = -1) -> str:
-    """Our element of an instance. `number`: libvirt's id of the instance."""
+    """Return the XML metadata element that labels an instance (see COPY). `number` is libvirt's id of the instance."""
     more = (f' suspended="{suspended}"' if suspended else "") + (' ending="asked"' if ending else "")
     more += f' id="{number}"' if number >= 0 else ""
     return f'<copy generation="{generation}" definition="{definition}"{more}/>'
 
 
 def optional_media(xml: str) -> str:
-    """The definition of a VM that also starts, with an empty drive, where the file of a CD or a floppy is missing."""
+    """Return the definition with optional CDs and floppies: if an image is missing, the VM starts with an empty drive."""
 
     def optional(drive: re.Match[str]) -> str:
         if OPTIONAL.search(drive[0]):
@@ -223,7 +223,7 @@ def optional_media(xml: str) -> str:
 
 
 def canonical(xml: str) -> bytes:
-    """The definition in the same order on every node, whatever its libvirt does: the same VM has the same bytes everywhere.
+    """Return the definition in canonical form, so that the same VM has the same bytes on every node and with any libvirt.
 
     It contains nothing that belongs to an instance, and nothing that `optional_media` adds. It contains secrets (console
     passwords): the VM needs them on any node.

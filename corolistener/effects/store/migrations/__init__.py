@@ -1,1 +1,1 @@
-"""The versions of the store's schema, for Alembic. A new version is a new file in `versions`, and `HEAD` in store/schema."""
+"""Alembic migrations of the store's schema. For a new version, add a file to `versions` and update `HEAD` in store/record."""

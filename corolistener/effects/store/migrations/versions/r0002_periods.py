@@ -1,4 +1,4 @@
-"""Tables of periods, and an index for the codes of events. Old events give the history of placements and of corosync.conf."""
+"""Adds the tables of periods and an index on event codes. Fills `placement` and `configuration` from existing events."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def _table(name: str, key: tuple[str, ...], **columns: Any) -> sa.Table:
 
 
 def _periods(*codes: str) -> list[dict[str, Any]]:
-    """Return a period for each event with these codes. It ends with the next such event of its node about the same thing."""
+    """Return a period for each event with these codes. The node's next event about the same VM or file ends the period."""
     kinds: dict[str, Any] = {
         "id": NUMBER,
         "node": NUMBER,
