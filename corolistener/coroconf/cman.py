@@ -66,7 +66,7 @@ class _Work:
     read: set[Element] = field(default_factory=set)
 
     def all(self, path: str, parent: Element | None = None) -> list[Element]:
-        """Return the elements at `path`, and record that they have a counterpart."""
+        """Return the elements at `path`, and mark them as converted."""
         found = (self.root if parent is None else parent).findall(path)
         self.read.update(found)
         return found

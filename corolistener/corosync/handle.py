@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from _thread import allocate_lock  # importing threading takes as long as typing, see below
+from _thread import allocate_lock  # the module `threading` is slow to import
 
 from .errors import OK, BadHandle, InvalidParam, NameTooLong, TryAgain, check
 

@@ -187,7 +187,7 @@ class VmWitness(Witness):
         ]
         counted: dict[str, tuple[int, int]] = {}
         for fact in self.facts():
-            if fact["kind"] == "writers" and len(fact["pids"]) > 1:
+            if fact["kind"] == "writers" and len(fact["pids"]) > 1 and len(set(fact["pids"]) - self._refused()) > 1:
                 found.append(f"two writers: {fact['image']} on {', '.join(fact['nodes'])} at {fact['boottime'] / 1e9:.6f}")
             if fact["kind"] == "count":
                 now = (fact["starts"], fact["count"])
@@ -200,6 +200,12 @@ class VmWitness(Witness):
         spoke = {(each.pid, each.since) for each in self.intervals() if each.state != "found"}
         blind = [each for each in silent if (each.pid, each.until) not in spoke]
         return found + [f"cannot tell, its monitor does not answer: {each}" for each in blind]
+
+    def _refused(self) -> set[int]:
+        """Return the QEMUs that ended before their monitor answered. QEMU takes its lock first and looks for other locks
+        afterwards. So a QEMU whose start fails because of another's lock holds a lock too, for a moment."""
+        intervals = self.intervals()
+        return {each.pid for each in intervals} - {each.pid for each in intervals if each.state != "found" or not each.until}
 
     def assert_never_twice(self) -> None:
         """Raise AssertionError if a VM ever ran twice at once, an image had two writers, or this cannot be determined."""
