@@ -3,7 +3,9 @@
 from typing import Any
 
 from corolistener.core.model.reports import VmState
-from corolistener.core.vms.instance import Instance
+from corolistener.core.status import reminders
+from corolistener.core.vms import departure, image_locks
+from corolistener.core.vms.instance import Instance, Operation
 from corolistener.ids import Instant
 
 
@@ -16,4 +18,8 @@ def _no_wait_for_a_cause(instance: Instance, own: bool, now: Instant) -> None:
 
 PAUSES: dict[str, list[tuple[Any, str, Any]]] = {
     "an end without its event is a crash": [(Instance, "vanished", _no_wait_for_a_cause)],
+    "every pause is ended at once": [(Instance, "_unpaused", lambda self: Operation.RESUME)],
+    "a node that leaves keeps its image locks": [(image_locks, "_would_lock", lambda s, name, instance: False)],
+    "a node leaves although others need its vote to shut down": [(departure, "needed", lambda s, now: False)],
+    "VMs wait in silence": [(reminders, "remind", lambda s, now: None)],
 }
