@@ -81,6 +81,7 @@ def test_every_key_can_be_set(write) -> None:
             watchdog_timeout_ms = 5000
             watchdog = "required"
             watchdog_device = "/dev/watchdog1"
+            reconcile_ms = 7000
             disallowed = "hold"
             [[fencing.agent]]
             nodes = [1, "two"]
@@ -114,7 +115,7 @@ def test_every_key_can_be_set(write) -> None:
     assert (got.service.unit, got.service.moved, got.service.timeout_s) == ("ihttpd.service", "/srv/moved", 1.5)
     assert got.locks.directory == "/srv/locks"
     assert (got.paths, got.log) == (settings.Paths("/srv/state", "/srv/run", "/srv/log"), "/srv/log")
-    numbers = 100, 9000, 1, 2, 3, 400, 5000
+    numbers = 100, 9000, 1, 2, 3, 400, 7000, 5000
     proofs = (ProofKind.OPERATOR, ProofKind.SUSPEND)
     assert got.fencing == settings.Fencing(proofs, *numbers, "required", "/dev/watchdog1", "hold")
     options = (("ip", "bmc-{name}"), ("ipport", "623"), ("lanplus", "1"), ("verbose", "0"))
