@@ -3,14 +3,12 @@
 import json
 import os
 import re
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from corolistener.cli.findings import SILENT
 from lab.cluster import NETWORK, SEED, Cluster, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster, raise_cluster
 from lab.stories import CALM, CONF, FENCING, QUICK, everything, in_force, noted, put, refused, settled, status
@@ -148,23 +146,13 @@ def test_status(seed: Cluster) -> None:
 # -- check
 
 
-def checked(node: Node, *options: str) -> subprocess.CompletedProcess[str]:
-    """Run `check` until it has all its answers. It waits for them only a second, which may be too short on a busy machine."""
-
-    def complete() -> subprocess.CompletedProcess[str] | None:
-        done = node.cli("check", *options, check=False)
-        return None if SILENT in done.stdout else done
-
-    return wait_for(complete, f"check on {node.name} gets all answers in time")
-
-
 def check(node: Node) -> tuple[int, list[str]]:
     """Return exit status, and the warnings and errors. Check that the JSON output has the same lines."""
-    done = checked(node)
+    done = node.cli("check", check=False)
     assert done.stderr == ""
     lines = done.stdout.splitlines()
     assert all(line.split()[0] in ("ok", "note", "warning", "error") for line in lines)
-    found = json.loads(checked(node, "--json").stdout)
+    found = json.loads(node.cli("check", "--json", check=False).stdout)
     assert [row["level"] for row in found] == [line.split()[0] for line in lines]
     assert done.returncode == int(any(line.startswith("error") for line in lines))
     return done.returncode, [line for line in lines if not line.startswith(("ok", "note"))]

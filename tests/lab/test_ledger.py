@@ -145,6 +145,7 @@ def test_a_full_disk_acknowledges_nothing_and_catches_up_when_there_is_room(clus
     n2, _, n8 = cluster.nodes
     n8.stop("daemon")
     n8.run(["sh", "-ec", SMALL_DISK])
+    n8.write_settings(**FENCING, store={"url": "off"})  # the store alone would fill this small disk
     n8.start_daemon(supervised=True)
     before = agreed(cluster.nodes)
     n8.run(["sh", "-ec", FILL])

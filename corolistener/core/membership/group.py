@@ -31,9 +31,6 @@ class Group:
     me: NodeId
     ring: RingId = NO_RING
     ring_nodes: tuple[NodeId, ...] = ()
-    ring_wall_s: int = 0
-    gone: dict[NodeId, str] = field(default_factory=dict)
-    """Why each node last left the view, for operators."""
     members: tuple[NodeId, ...] = ()
     joined: bool = False
     """This daemon is in the group of a known ring."""
@@ -54,6 +51,9 @@ class Group:
     """When a part of a long message last arrived from each node. That message may be its Hello, or its Hello may follow."""
     line: Epoch = Epoch()
     formed_once: bool = False
+    ring_wall_s: int = 0
+    gone: dict[NodeId, str] = field(default_factory=dict)
+    """Why each node last left the view, for operators."""
     news: int = 0
     """A counter that increases when members report their VMs, or when their reports become valid."""
     _present: tuple[NodeId, ...] = ()
