@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from corolistener.cli.findings import SILENT
 from lab import texts
 from lab.hypervisor import Hypervisor
 from lab.machine import CHECKOUT, LIMIT_S, Machine
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
     from lab.dog import Dog
 
 WITH_DOG = Path(__file__).with_name("run_with_dog.py")
-CHECKS_MOST = 6
+CHECKS_MOST, SILENT = 6, "no answer within a second"
 LOCKS = (".lock.vmmgr.service", ".lock.vmmgr.relocated")
 
 

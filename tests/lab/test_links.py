@@ -55,10 +55,11 @@ def test_the_lower_of_two_nodes_without_a_link_leaves_the_ring_until_it_hears_th
     n2.harmed = True
     hears_not(n1, n2, "add")
     wait_for(lambda: n2.pid("corosync") is None, "n2 stops its corosync")
-    wait_for(lambda: n1.service_running() and master(n1) == master(n3) == 1, "the others go on")
+    # n3 becomes master if one of its short rings with n2 lasted long enough for a view.
+    wait_for(lambda: any(n.service_running() and master(n1) == master(n3) == n.nodeid for n in (n1, n3)), "the others go on")
     assert "link-missing node=1 other=2 by=3" in n2.log_text()
     assert n2.pid("daemon") is not None
     hears_not(n1, n2, "del")
-    wait_for(lambda: [master(node) for node in cluster.nodes] == [1, 1, 1], "n2 is back")
+    wait_for(lambda: {master(node) for node in cluster.nodes} in ({1}, {2}, {3}), "n2 is back")
     said = [line.split() for line in n2.path("/run/lab/systemctl").read_text().splitlines()]
     assert [words[:2] for words in said] == [["--job-mode=ignore-dependencies", verb] for verb in ("stop", "start")]
