@@ -57,7 +57,7 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
 
     Raises ConfigError, ClientError, RequestRefused.
     """
-    from corolistener.coroconf import restart
+    from corolistener.coroconf import rekey, restart
 
     answer = request(config, verb, args, render.Progress())
     print(render.done(answer), flush=True)
@@ -67,6 +67,8 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
         complain(warning)
     if (files := _last_change(config, answer["version"])) and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
+    if files and rekey.changes_crypto(*files):
+        complain(rekey.ADVICE)
     return answer
 
 

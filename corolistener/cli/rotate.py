@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corolistener.cli import ask, founding
 from corolistener.cli.verbs import complain
-from corolistener.coroconf.edit import remove, set_value
+from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.effects import keys
@@ -49,6 +49,7 @@ def run(args: argparse.Namespace) -> int:
     except BaseException:
         complain(f"the rotation is not finished, and both keys are valid: {AGAIN} continues it")
         raise
+    _restore_miss_count(args, document)
     return 0
 
 
@@ -84,12 +85,20 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
     document = founding.corosync_conf(args)
     if ring_key(document) is None:
         return
-    if keyfile is not None:
-        document = set_value(document, document.sections("totem")[0], "keyfile", str(keyfile))
-    elif (entry := document.entry(KEYFILE)) is not None:
-        document = remove(document, entry)
-    answer = ask.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
-    wait_s = answer["probation_ms"] / 1000 + MARGIN_S
+    wait_s = _push(args, rekey.with_totem(document, KEYFILE, str(keyfile) if keyfile else None)) / 1000 + MARGIN_S
     print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, in which a lost node would undo that", flush=True)
     time.sleep(wait_s)
     _require_all(args)
+
+
+def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
+    """Undo the setting that the master has added for the new key (coroconf/rekey)."""
+    document, value = founding.corosync_conf(args), before.get(rekey.MISS_COUNT)
+    if document.get(rekey.MISS_COUNT) != value:
+        _push(args, rekey.with_totem(document, rekey.MISS_COUNT, value))
+
+
+def _push(args: argparse.Namespace, document: Document) -> int:
+    """Put a file into force, and return its probation in ms. A change that cannot break the ring has none."""
+    answer = ask.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
+    return int(answer.get("probation_ms", 0))

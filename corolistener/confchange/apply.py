@@ -18,6 +18,7 @@ from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText,
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.rewrite import (
     NodeSpec,
@@ -109,19 +110,21 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     draft = _drafted(store, action, base, text)
     changed = with_version(draft.text, draft.version, draft.label)
     _check(text, changed, draft.label, {*action.members, me}, me)
-    facts = (("ring", "same"),) if _is_harmless(store, action, text, changed) else ()
+    in_force = _in_force(store, action.base, text) if isinstance(action.change, PushText | RevertTo) else None
+    if in_force is not None:
+        changed = rekey.prepared(parse(in_force), parse(changed, draft.label)).to_bytes()
+        _check_length(changed, draft.label)
+    facts = (("ring", "same"),) if in_force is not None and same_for_ring(in_force, changed) else ()
     return Outcome(Result.DONE, facts=facts, cluster=cluster_of(changed, draft.label), text=changed)
 
 
-def _is_harmless(store: Store, action: PrepareConfig, text: bytes, changed: bytes) -> bool:
-    """Whether a pushed or restored file cannot break the ring. `text`: the file on the disk, which may be edited."""
-    if not isinstance(action.change, PushText | RevertTo):
-        return False
+def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
+    """Return the file in force, or None if this node does not have it. `text`: the file on the disk, which may be edited."""
     try:
-        in_force = text if config_id(text) == action.base else store.kept(action.base.version)
-        return config_id(in_force) == action.base and same_for_ring(in_force, changed)
+        found = text if config_id(text) == base else store.kept(base.version)
+        return found if config_id(found) == base else None
     except ConfigError:
-        return False
+        return None
 
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:

@@ -10,7 +10,7 @@ from corolistener.errors import ConfigError
 
 UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node.replication", "ihttpd"))
 """Keys and sections that change nothing in corosync. The version is only a number that it compares."""
-HARMLESS = UNREAD | {"logging"}
+HARMLESS = UNREAD | {"logging", "totem.miss_count_const"}
 
 
 def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str = "corosync.conf") -> Facts:

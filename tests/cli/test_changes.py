@@ -58,6 +58,18 @@ def test_a_pushed_file_that_cannot_break_the_ring_stays(typed: Type, scene: Scen
     assert new in scene.teller.w.machines[scene.node.me].disk.text
 
 
+@pytest.mark.parametrize("line", [b"secauth: on", b"crypto_hash: sha1\nmiss_count_const: 9", b"keyfile: /etc/corosync/other"])
+def test_a_new_key_or_cipher_and_its_rollback_get_prompt_retransmits(
+    typed: Type, scene: Scene, root: Path, line: bytes
+) -> None:
+    disk = scene.teller.w.machines[scene.node.me].disk
+    _pushed(typed, scene, root, b"totem {", b"totem {\n" + line)
+    assert b"miss_count_const: 1" in disk.text
+    scene.play("kill n4", "advance 5s")
+    assert line.splitlines()[0] not in disk.text
+    assert b"miss_count_const: 1" in disk.text
+
+
 def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Path) -> None:
     got = _pushed(typed, scene, root)
     assert got.out.endswith("if a node or the quorum is lost within 30 s, it is undone\n")

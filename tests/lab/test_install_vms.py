@@ -68,6 +68,7 @@ def rotate(hosts: list[Host], witness: VmWitness) -> None:
     assert status(first)["ring"] == ring
     for each in hosts:
         assert not list(each.path("/etc/corosync").glob("authkey.*"))
+        assert "miss_count_const" not in each.path(CONF).read_text()
         assert admits(each, first)
         assert not admits(each, first, "/root/old")
 

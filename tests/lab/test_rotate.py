@@ -1,8 +1,10 @@
-"""`config keygen --rotate` when a node dies in the middle of it. test_install_vms.py has a rotation under VMs."""
+"""New keys for a running ring. test_install_vms.py has a whole `config keygen --rotate` under VMs."""
+
+import os
 
 from lab.cluster import daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import status
+from lab.stories import CALM, in_force, put, settled, status
 from lab.test_init import AUTHKEY, ended, founded, fresh, typed
 
 ROTATE = ("config", "keygen", "--rotate")
@@ -35,3 +37,20 @@ def test_a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation
     wait_for(lambda: all("keyfile" in node.corosync_conf for node in nodes), "the ring has the new key again")
     assert {node.path(f"{AUTHKEY}.next").read_bytes() for node in nodes} == {new}
     assert whole()
+
+
+def test_the_ring_survives_every_new_key(make_cluster: MakeCluster) -> None:
+    """With corosync's defaults, the ring splits most often if its second node asks for the reload."""
+    cluster = make_cluster(daemons=True, prios=(90, 100, 80), **CALM)
+    master = cluster.node(2)
+    settled(cluster, master)
+    plain, ring = master.corosync_conf, master.membership()
+    for version in range(2, 14):
+        key, path = os.urandom(256), f"{AUTHKEY}.{version}"
+        for node in cluster.nodes:
+            node.path(put(node, key, path)).chmod(0o600)
+        text = plain.replace("config_version: 1", f"config_version: {version}\n\tsecauth: on\n\tkeyfile: {path}")
+        said = master.cli("config", "push", put(master, text)).stderr
+        in_force(cluster, version)
+        assert master.membership() == ring
+    assert "totem.miss_count_const is now 1" in said
