@@ -8,6 +8,7 @@ from typing import Any
 
 from corolistener.cli import ask, render, vm_words
 from corolistener.cli.verbs import Parser
+from corolistener.client import Client
 from corolistener.errors import RequestRefused
 
 LABEL = 14
@@ -21,17 +22,23 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print the status and return 0. Raises ClientError if the daemon cannot be reached."""
     with ask.reader(args.config) as daemon:
-        status = daemon.status()
-        with contextlib.suppress(RequestRefused):  # an older daemon does not know these requests
-            told = daemon.request("vms", {"most": 0})
-            status["vms"] = {key: told[key] for key in ("states", "owed", "nodes")}
-            status["info"] = daemon.request("info", {})
+        status = fetch(daemon)
     if args.json:
         ask.tell_state(status, True)
         print(json.dumps(status, indent=2))
     else:
         print("\n".join(lines(status)))
     return 0
+
+
+def fetch(daemon: Client) -> dict[str, Any]:
+    """Return what `status --json` prints. Raises ClientError."""
+    status = daemon.status()
+    with contextlib.suppress(RequestRefused):  # an older daemon does not know these requests
+        told = daemon.request("vms", {"most": 0})
+        status["vms"] = {key: told[key] for key in ("states", "owed", "nodes")}
+        status["info"] = daemon.request("info", {})
+    return status
 
 
 def lines(status: dict[str, Any]) -> Iterator[str]:

@@ -115,6 +115,8 @@ class Cluster:
             witness.stop()
         for machine in [*self.nodes, *self.stations]:
             machine.power_down()
+        for node in self.nodes:
+            node.hypervisor.share_capabilities()
         self.bridge.kill()
         if self.directory.exists():
             shutil.rmtree(self.directory)

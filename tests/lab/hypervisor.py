@@ -37,6 +37,7 @@ MONITORS = "/run/vm"  # on every node: NAME.qmp, the monitor through which the w
 MEMORY_MIB = 16
 NAMESPACE = uuid.UUID("5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30")
 
+CAPABILITIES = "/var/cache/libvirt/qemu/capabilities"
 DRIVERS = "/etc/libvirt/drivers"  # only the QEMU driver: with the other six, libvirtd starts later and needs more memory
 # libvirtd looks up its default user before it reads that it must run as root. This machine may not have that user.
 USERS = {
@@ -154,6 +155,9 @@ class Storage:
         return guest.counts(self.image(name))
 
 
+_capabilities: dict[str, bytes] = {}
+
+
 class Hypervisor:
     """The libvirtd of a node. Methods that use virsh raise LabError with virsh's own message if the request is refused."""
 
@@ -172,8 +176,16 @@ class Hypervisor:
             self.node.path(file).write_text(Path(file).read_text() + line)
         drivers = self.node.path(DRIVERS)
         drivers.mkdir()
-        for driver in Path("/usr").glob("lib*/**/libvirt/connection-driver/libvirt_driver_qemu.so"):
+        for driver in Path("/usr/lib").glob("*/libvirt/connection-driver/libvirt_driver_qemu.so"):
             (drivers / driver.name).symlink_to(driver)
+        self.node.path(CAPABILITIES).mkdir(parents=True)
+        for name, text in _capabilities.items():
+            (self.node.path(CAPABILITIES) / name).write_bytes(text)
+
+    def share_capabilities(self) -> None:
+        """Keep libvirt's cache of QEMU's capabilities for later nodes, which saves each a second. libvirt validates it."""
+        for path in self.node.path(CAPABILITIES).glob("*.xml"):
+            _capabilities.setdefault(path.name, path.read_bytes())
 
     # -- the daemon
 

@@ -77,6 +77,7 @@ while :; do
     [ -e "$state.stop" ] && break
 done
 """
+EXTRA_PAUSE_S = 0.3
 LIMIT_S = 90  # usually it takes milliseconds, but a shared machine may stall for seconds
 
 
@@ -94,10 +95,13 @@ class Process(NamedTuple):
 
 
 def poll(condition: Callable[[], T], limit_s: float, every_s: float = 0.02) -> T:
-    """Return the first truthy value of `condition`, or its last value after `limit_s` s."""
-    end = time.monotonic() + limit_s
-    while not (value := condition()) and time.monotonic() < end:
-        time.sleep(every_s)
+    """Return the first truthy value of `condition`, or its last value after `limit_s` s.
+
+    The pause between two checks is `every_s` at first, and grows with the wait: many conditions start processes.
+    """
+    start = time.monotonic()
+    while not (value := condition()) and (waited := time.monotonic() - start) < limit_s:
+        time.sleep(every_s + min(waited / 20, 10 * every_s, EXTRA_PAUSE_S))
     return value
 
 

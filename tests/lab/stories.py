@@ -1,10 +1,13 @@
 """Checks that the lab's tests share: which node is master, what each node holds, and whether the whole cluster is correct."""
 
-import json
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from corolistener.cli.status import fetch
+from corolistener.client import ClientError, connect_to_read
+from corolistener.errors import RequestRefused
+from corolistener.wire.control import RUN_DIRECTORY
 from lab.cluster import Cluster, Node, daemon_argv
 from lab.machine import LIMIT_S
 from lab.texts import CLOUD_IP
@@ -21,12 +24,15 @@ LOCKS = {".lock.vmmgr.service", ".lock.vmmgr.relocated"}
 
 
 def status(node: Node) -> dict[str, Any]:
-    """Return `corolistener status --json` of a node; {} if its daemon does not answer."""
-    if not node.on:
+    """Return `corolistener status --json` of a node; {} if its daemon does not answer.
+
+    The command's code runs in this process: tests poll the status, and a process for each answer would keep a processor busy.
+    """
+    try:
+        with connect_to_read(str(node.path(RUN_DIRECTORY))) as daemon:
+            return fetch(daemon)
+    except (ClientError, RequestRefused):
         return {}
-    answer = node.cli("status", "--json", check=False)
-    found: dict[str, Any] = json.loads(answer.stdout) if answer.returncode == 0 else {}
-    return found
 
 
 def holds(node: Node, ip: str = CLOUD_IP) -> tuple[bool, bool, bool]:
