@@ -1,5 +1,6 @@
 """The import contracts in setup.cfg, checked by import-linter."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -12,3 +13,9 @@ def test_every_room_keeps_to_its_floor() -> None:
     done = subprocess.run([str(program), "--no-cache"], cwd=TOP, capture_output=True, text=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "10 kept, 0 broken" in done.stdout
+
+
+def test_the_daemon_only_asks_the_core_questions() -> None:
+    """core/questions.py has all that these rooms may know."""
+    files = [path for room in ("daemon", "effects", "wire/control") for path in (TOP / "corolistener" / room).rglob("*.py")]
+    assert [path.name for path in files if re.search(r"core\.state\b", path.read_text())] == []

@@ -11,8 +11,8 @@ from pathlib import Path
 from corolistener.cli.place import PATH
 from corolistener.cli.verbs import Parser, complain
 from corolistener.coroconf.cman import convert
-from corolistener.daemon.asked import one_line
 from corolistener.errors import ConfigError
+from corolistener.wire.control.arguments import one_line
 
 BYTES_MOST = 1 << 22
 

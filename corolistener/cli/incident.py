@@ -14,12 +14,12 @@ from corolistener.cli import ask, render, vm_words
 from corolistener.cli.history_words import last_words, meaning, seconds, when
 from corolistener.cli.stores import QUICK_S, Found, Stores
 from corolistener.cli.verbs import Parser, complain
-from corolistener.daemon.asked import one_line
 from corolistener.daemon.log_line import fields_of_nodes, line_of
 from corolistener.effects.store.incidents import MARKS, MILESTONES, Incident, Step, incidents, nodes_of, outages, timeline
 from corolistener.effects.store.reader import Wanted
 from corolistener.effects.store.sharing import During, Newest
 from corolistener.errors import EffectError, RequestRefused
+from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 SPARE_MS = 5000

@@ -23,7 +23,7 @@ QUICK_S = 0.5
 """Timeout in seconds for the finished table. After it, the daemon is asked for its status."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
 HEAD, TAIL = b'{"id":1,"ok":{"table":"', b'"}}'
-"""The request for the finished table, and the bytes around it in the answer. A test compares them with wire/control.py."""
+"""The request for the finished table, and the bytes around it in the answer. A test compares them with wire/control."""
 PIECE = 1 << 16
 
 

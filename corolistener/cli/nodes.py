@@ -8,7 +8,7 @@ from typing import Any
 
 from corolistener.cli import ask, render
 from corolistener.cli.verbs import Parser
-from corolistener.daemon.asked import one_line
+from corolistener.wire.control.arguments import one_line
 
 HEAD = "Node  Sts   Inc   Joined               Name"
 LETTERS = {"member": "M", "leaving": "M", "joining": "J", "disallowed": "d", "dead": "X"}

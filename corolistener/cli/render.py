@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
-from corolistener.daemon.asked import one_line
+from corolistener.wire.control.arguments import one_line
 
 WHY = {
     "left": "not a member",
@@ -188,7 +188,7 @@ class Progress:
         print(self.line(progress), flush=True)
 
     def line(self, progress: dict[str, Any]) -> str:
-        """Return the line for one progress frame (wire/control.py, PROGRESS)."""
+        """Return the line for one progress frame (wire/control, PROGRESS)."""
         match progress.get("code"):
             case "votes":
                 return f"the votes of node {progress.get('node')} become {progress.get('votes')}"

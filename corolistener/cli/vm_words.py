@@ -5,7 +5,7 @@ from typing import Any
 
 from corolistener.cli import render
 from corolistener.core.placement.obstacles import explained
-from corolistener.daemon.asked import one_line
+from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 LABEL = 14

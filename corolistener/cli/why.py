@@ -13,9 +13,9 @@ from corolistener.cli.stores import Stores
 from corolistener.cli.verbs import Parser
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
-from corolistener.daemon.asked import one_line
 from corolistener.daemon.overview import overview
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 

@@ -9,12 +9,12 @@ from typing import assert_never
 from corolistener.core import delivery, outcomes, passes, reactions, steps
 from corolistener.core.broken import Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator
-from corolistener.core.ledger import replication, witnesses
+from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, mastership, service_limits
 from corolistener.core.membership import admission, carriage, connectivity, recount, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import orders
+from corolistener.core.operators import ledger_requests, orders
 from corolistener.core.protocol.actions import Action, DropAddress, KillService, Lock, ReleaseLock
 from corolistener.core.protocol.events import (
     AddressAppeared,
@@ -55,17 +55,15 @@ from corolistener.core.protocol.events import (
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.recovery import relocation
+from corolistener.core.questions import Questions
 from corolistener.core.state import State
-from corolistener.core.status import node
-from corolistener.core.status.node import Status
-from corolistener.core.vms import departure, reconciler, start_check, watchdog
-from corolistener.ids import Instant, VmName
+from corolistener.core.vms import departure, reconciler, watchdog
+from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
 
 
-class Core:
+class Core(Questions):
     """The decisions of one node. Its state changes, but it is deterministic: equal config and events give equal actions."""
 
     def __init__(self, config: Config) -> None:
@@ -184,10 +182,8 @@ class Core:
                 change_requests.asked(s, event, now)
             case OrderAsked():
                 orders.asked(s, event, now)
-            case LedgerAsked():
-                witnesses.asked(s, event, replication.enough, replication.told)
-            case ConfirmAsked() | AlarmAsked():
-                relocation.asked(s, event, now)
+            case LedgerAsked() | ConfirmAsked() | AlarmAsked():
+                ledger_requests.asked(s, event, now)
             case _:
                 assert_never(event)
 
@@ -263,12 +259,3 @@ class Core:
     def surveys_links(self) -> bool:
         """Whether this node needs to know which nodes hear each other (`LinksSurveyed`)."""
         return self.broken is None and connectivity.wanted(self.state)
-
-    def status(self, now: Instant) -> Status:
-        """Return the status of this node for operators."""
-        return node.status_of(self.state, now)
-
-    def objection(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
-        """Return why this VM must not start on this node now, for any requester; '' if it may. `uuid`: '' if unknown.
-        `sharing`: the VMs that share a disk with it."""
-        return start_check.objection(self.state, name, now, uuid, sharing)

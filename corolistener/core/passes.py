@@ -69,7 +69,7 @@ def looked_at(s: State) -> tuple[int, ...]:
     """Return the values that a quiet event may change and a pass reads: how far the ledger is committed, if that matters here,
     and the change counters of the VMs here."""
     upto, claims = s.replica.reached, len(s.holders.possible) - (s.elected.master in s.holders.possible)
-    mattering = upto if s.role.acting or claims or _in_line(s) else min(upto, s.instances.upto)
+    mattering = upto if s.role.acting or claims or s.requests.uncommitted or _in_line(s) else min(upto, s.instances.upto)
     return mattering, s.instances.turn, s.replica.concerned
 
 

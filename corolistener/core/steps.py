@@ -11,7 +11,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, delegation, mastership, service_limits, standby
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import orders
+from corolistener.core.operators import ledger_requests, orders
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
@@ -59,8 +59,8 @@ def _configuration(s: State, now: Instant) -> Deadlines:
 
 
 def _requests(s: State, now: Instant) -> Deadlines:
-    """Answer operator requests that have timed out. No other step depends on this step."""
-    return *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
+    """Answer operator requests that are committed or have timed out. No other step depends on this step."""
+    return *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out), *ledger_requests.answer(s, now)
 
 
 def _announcements(s: State, now: Instant) -> Deadlines:

@@ -1,7 +1,8 @@
 """Makes a reload safe that changes the ring's key or cipher (docs/decisions/0042).
 
 Each corosync drops the old key two token rotations after the reload, without waiting for the others. A node that has missed
-one message cannot switch to the new key, and by default it requests that message only after five rotations. The ring then splits.
+one message cannot switch to the new key, and by default it requests that message only after five rotations.
+The ring then splits.
 """
 
 from corolistener.coroconf.edit import remove, set_value

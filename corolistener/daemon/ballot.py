@@ -4,11 +4,10 @@ import asyncio
 import contextlib
 from typing import NamedTuple
 
-from corolistener.daemon.asked import one_line, shown
 from corolistener.daemon.clock import now
 from corolistener.daemon.sessions import Frame, Request, Session, Sessions
-from corolistener.daemon.vm_frames import yes_in
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import one_line, shown, yes_in
 
 
 class Veto(NamedTuple):

@@ -5,12 +5,12 @@ import itertools
 from collections.abc import Collection
 from functools import partial
 
-from corolistener.daemon.asked import WHOLE_MOST
-from corolistener.daemon.outlook import Outlook
+from corolistener.core.status.outlook import Outlook
 from corolistener.daemon.port_ring import Entry, PortRing, disallowed, no_corosync
 from corolistener.daemon.port_table import BarrierEnded, Outcome
 from corolistener.daemon.sessions import Frame, Request, Sessions, name_in, number_in
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import WHOLE_MOST
 from corolistener.wire.ports import Reached, Withdrawn
 
 NODES_MOST = 128

@@ -13,17 +13,17 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Protocol
 
-from corolistener.core.machine import Core
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Action, Answer, FeedWatchdog, Multicast
 from corolistener.core.protocol.events import Delivered, Finished, TimePassed
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
+from corolistener.core.questions import Questions
 from corolistener.daemon.overview import overview
-from corolistener.daemon.vm_frames import vms_frame
 from corolistener.engine.journal import Entry
 from corolistener.ids import NodeId
+from corolistener.wire.control.vms import vms_frame
 
 Frame = dict[str, Any]
 PAGE = 50
@@ -66,9 +66,9 @@ class Incident:
 class Chronicle:
     """Records the history of one core. `status` returns the answer to the request `status`. `now` returns ms since the boot."""
 
-    def __init__(self, core: Core, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
+    def __init__(self, core: Questions, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
-        self._epoch = core.state.standing.epoch
+        self._epoch = core.epoch
         self._leased = True
         self._heard: dict[NodeId, int] = {}
         self._actions: list[tuple[int, RingId, Action]] = []
@@ -79,7 +79,7 @@ class Chronicle:
 
     def stepped(self, step: Entry) -> bool:
         """Remember a step of the core. Return whether `flush` and `survey` may have something to write."""
-        event, state = step.event, self._core.state
+        event = step.event
         if isinstance(event, Delivered):
             self._heard[event.sender] = step.now
             news = not isinstance(event.message, Heartbeat)
@@ -90,9 +90,9 @@ class Chronicle:
                 self._noted(action, step.now)
                 news = True
             elif not isinstance(action, Multicast | FeedWatchdog | Answer):
-                self._actions.append((step.now, state.group.ring, action))
+                self._actions.append((step.now, self._core.ring, action))
                 news = True
-        self._epoch = state.standing.epoch
+        self._epoch = self._core.epoch
         return news
 
     def _noted(self, note: Note, now: int) -> None:
@@ -100,14 +100,14 @@ class Chronicle:
             self._leased = note.code is NoteCode.LEASE_GAINED
         if note.code not in (NoteCode.LEFT, NoteCode.LEASE_ENDED) or not self._epoch.seq:
             return
-        fields, state = dict(note.fields), self._core.state
+        fields = dict(note.fields)
         if fields.get("reason") == Reason.LEAVING.value:
             return
-        node = NodeId(int(fields.get("node", state.config.me)))
+        node = NodeId(int(fields.get("node", self._core.me)))
         loss = self._loss = self._loss or Loss(str(self._epoch), now, now)
         loss.heard = min(loss.heard, self._heard.get(node, now))
         loss.leased = loss.leased and self._leased
-        loss.vms.update((row.vm.name, node) for row in state.replica.ledger.on(node) if row.on)
+        loss.vms.update(dict.fromkeys(self._core.running_on(node), node))
         if note.code is NoteCode.LEFT:
             loss.nodes.add(node)
             loss.master = node if fields["master"] == "True" else loss.master
@@ -121,7 +121,7 @@ class Chronicle:
             self._write("action", instant, ring, **_facts(action))
 
     def _lost(self, loss: Loss) -> None:
-        status, ring, incident = self._status(), self._core.state.group.ring, self._incident
+        status, ring, incident = self._status(), self._core.ring, self._incident
         leased = loss.leased and status["quorate"] and status["lease"]["valid"]
         # A node that was cut off does not know whether the other nodes are still in the same incident.
         if incident is None or not (incident.leased or incident.last == loss.incident):
@@ -137,7 +137,7 @@ class Chronicle:
         """Read the state of the cluster, the nodes and the VMs from the core, and write the changes. Yields after each short
         piece of work, so that the core can take steps in between."""
         self.flush()
-        status, page = self._status(), vms_frame(self._core.state, {"most": PAGE}, ())
+        status, page = self._status(), vms_frame(self._core, {"most": PAGE}, ())
         cluster, nodes = overview(status, page["nodes"])
         self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
         for node in nodes:
@@ -153,7 +153,7 @@ class Chronicle:
                 break
             yield
             self.flush()
-            page = vms_frame(self._core.state, {"most": PAGE, "after": page["more"]}, ())
+            page = vms_frame(self._core, {"most": PAGE, "after": page["more"]}, ())
         for key in self._answers.keys() - seen:
             del self._answers[key]
             if isinstance(key, str):
@@ -189,7 +189,7 @@ class Chronicle:
             self._incident = None
 
     def _say(self, code: str, **fields: object) -> None:
-        self._write(code, self._now(), self._core.state.group.ring, **fields)
+        self._write(code, self._now(), self._core.ring, **fields)
 
 
 def _facts(action: Action) -> dict[str, object]:

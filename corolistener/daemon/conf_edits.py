@@ -25,25 +25,23 @@ SETTLE_S = 0.1
 async def read(node: Node, path: str) -> Cluster:
     """Return the facts of corosync.conf for the core. An edited file is only reported.
 
-    An edited file is accepted if corosync already runs it, or if this node has not agreed on a file with others yet. If another
-    file is installed during the read, the read is repeated.
+    If another file is installed during the read, the read is repeated.
     """
-    state = node.pump.core.state
+    files = node.core.files
     while True:
-        before = state.local_file.file
+        before = files().own.id
         try:
             found, _ = await detached(Versions(path).load)
         except ConfigError as error:
             node.log.say("config-differs", agreed=before.version, why=error)
-            return state.local_file.cluster
-        if state.local_file.file == before:
+            return files().own
+        if files().own.id == before:
             break
-    runs = state.local_file.running == found.id.version != before.version
-    if found.id == before or runs or not state.group.formed_once:
+    if files().accepts(found.id):
         return found
     why = f"{path} was edited by hand: `{commands.push(path)}` puts it into force on all nodes"
     node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)
-    return state.local_file.cluster
+    return files().own
 
 
 async def watch(node: Node) -> None:
@@ -54,11 +52,11 @@ async def watch(node: Node) -> None:
         file.undone = next(reversed(await detached(file.versions.undone)), None)
     told = None
     while True:
-        state, stamp = node.pump.core.state, partial(_stamp, str(file.versions.path))
-        seen = (await detached(stamp), state.local_file.file, state.in_force.file, state.group.formed_once)
+        files, stamp = node.core.files, partial(_stamp, str(file.versions.path))
+        seen = (await detached(stamp), files().own.id, files().in_force, files().agreed)
         if seen != told:
             await asyncio.sleep(SETTLE_S)
-            if await detached(stamp) == seen[0] and not state.local_file.busy:
+            if await detached(stamp) == seen[0] and not files().busy:
                 await _look(node)
                 await _record_rollback(node)
                 told = seen
@@ -67,17 +65,17 @@ async def watch(node: Node) -> None:
 
 async def _look(node: Node) -> None:
     """Cache the text of corosync.conf if the core knows this file. Otherwise save the cached text and report the edit."""
-    versions, state = node.config_file.versions, node.pump.core.state
+    versions, files = node.config_file.versions, node.core.files
     with contextlib.suppress(ConfigError):
         found, text = await detached(versions.load)
-        if state.local_file.busy:
+        if files().busy:
             return
-        if found.id == state.local_file.file:
+        if found.id == files().own.id:
             versions.in_force = text
             return
     with contextlib.suppress(EffectError):  # the next change tries again, and reports the error
         await detached(versions.keep_in_force)
-    if state.group.formed_once:
+    if files().agreed:
         await read(node, str(versions.path))
 
 
@@ -86,7 +84,7 @@ async def _record_rollback(node: Node) -> None:
     file, last = node.config_file, node.status().rolled_back
     if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
         return
-    if last.lost and node.pump.core.state.in_force.file.version <= last.version:
+    if last.lost and node.core.files().in_force.version <= last.version:
         return  # the master's change is not committed yet
     undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
     with contextlib.suppress(EffectError):  # the rollback is also in the log

@@ -15,11 +15,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from corolistener.daemon.asked import one_line
 from corolistener.daemon.budgets import Budget
 from corolistener.daemon.sessions import Frame, Peer, Request, Session, Sessions
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.wire.control import LENGTH, QUEUED, Decoder, FrameError, answer_of, encode, request_of
+from corolistener.wire.control.arguments import one_line
 
 REQUESTS = 16
 """Maximum unanswered requests of one connection; further ones are answered with `busy`."""

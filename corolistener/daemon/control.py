@@ -18,13 +18,13 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
-from corolistener.daemon.asked import check, shown
 from corolistener.daemon.budgets import ADMINS, PROGRAMS, READERS, Budget, Snapshots
 from corolistener.daemon.connection import Connection
 from corolistener.daemon.sessions import Peer, Request, Sessions
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire import listing
 from corolistener.wire.control import ADMIN, CLIENT, CLIENT_ONLY, VERBS, encode, json_of
+from corolistener.wire.control.arguments import check, shown
 
 Frame = dict[str, Any]
 

@@ -9,13 +9,13 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.corosync import cmap
 from corolistener.corosync.errors import CsError
-from corolistener.daemon.asked import shown
 from corolistener.daemon.log_levels import LEVELS, ROOMS
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.effects.detached import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire import values
+from corolistener.wire.control.arguments import shown
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2

@@ -130,8 +130,6 @@ async def _live(
     await control.start()
     node.unusable = str(wrong or "")
     await node.open()
-    if wrong is None:
-        await asyncio.to_thread(_keep_settings, settings, path, log)
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
     endless = {**_endless(node, operators, history, shutdown), **services.endless()}
@@ -139,6 +137,8 @@ async def _live(
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
     history.start()
+    if wrong is None:  # this late, because the watchdog is armed: the lease must not wait for a slow disk
+        await asyncio.to_thread(_keep_settings, settings, path, log)
     notifier.ready()
     connecting.add_done_callback(lambda task: node.left.set())
     asyncio.get_running_loop().set_exception_handler(partial(_unexpected, node))
@@ -152,7 +152,7 @@ async def _live(
     for outcome in outcomes:
         if isinstance(outcome, Exception):
             raise outcome
-    if not shell.kept and node.pump.core.state.duties.nothing_held:
+    if not shell.kept and node.core.holds_nothing:
         node.claim.drop()
     node.claim.close()
     log.say("stopped", kept=shell.kept)

@@ -16,6 +16,7 @@ from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.lanes import Family
 from corolistener.core.protocol.log_codes import Note
+from corolistener.core.questions import Questions
 from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.clock import boot_id, now
 from corolistener.daemon.effects import AsyncEffect, Perform
@@ -104,7 +105,8 @@ class Node:
             self,
             self._deadlines_ms(),
         )
-        log.nodes = lambda: self.pump.core.state.local_file.cluster.nodes
+        self.core: Questions = self.pump.core
+        log.nodes = lambda: self.core.files().own.nodes
 
     async def open(self) -> None:
         """Open the effects, and pass to the core the stored ledger and the duties left by a former process of this boot.
@@ -120,13 +122,14 @@ class Node:
             locks=await self.locks.found(),
             service=await self._service_runs(),
         )
-        told = await self.estate.open()
+        probed = await self.probes.first()
+        told = await self.estate.open()  # last, because it arms the watchdog
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
         self.config = self._config(self.config.me, self.config.cluster)  # the watchdog is known now
-        self.take([events.Configured(self.config), recalled, *told, found, await self.probes.first()])
-        self._links = asyncio.create_task(Links(lambda: tuple(self.pump.core.state.fencing.awaited), self.observe).watch())
+        self.take([events.Configured(self.config), recalled, *told, found, probed])
+        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
 
     def _needs(self) -> Needs:
         """Return the directories, device, hooks and unit that this node needs to be master."""
@@ -188,7 +191,7 @@ class Node:
         self.probes.close()
 
     def _moment(self) -> Moment:
-        return Moment(time.time(), now(), self.pump.core.state.group.ring)
+        return Moment(time.time(), now(), self.core.ring)
 
     # Events and timers that run the pump
 
@@ -219,8 +222,7 @@ class Node:
         try:
             self.pump.run(now())
             self._arm()
-            replica = self.pump.core.state.replica
-            self.estate.tell_managed(replica.version, replica.ledger.placements)
+            self.estate.tell_managed(*self.core.placements())
         except Exception as error:  # noqa: BLE001 - no error may stop the pump without a report
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
@@ -275,7 +277,7 @@ class Node:
         if not self._notes:
             asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
         moment = self.log.stamp or self._moment()
-        self._notes.append((moment._replace(ring=self.pump.core.state.group.ring), note))
+        self._notes.append((moment._replace(ring=self.core.ring), note))
 
     def _write_notes(self) -> None:
         notes, self._notes, stamp = self._notes, [], self.log.stamp
@@ -334,11 +336,11 @@ class Node:
         if timers == self.timers:
             return
         self.timers = timers
-        self._configure(self.pump.core.state.local_file.cluster)
+        self._configure(self.core.files().own)
 
     def _measured(self) -> None:
         """Pass a change of this node's capacity to the core. The hypervisor has reported the change."""
-        self._configure(self.pump.core.state.local_file.cluster)
+        self._configure(self.core.files().own)
 
     def _configure(self, cluster: Cluster) -> None:
         self.config = self._config(self.config.me, cluster)

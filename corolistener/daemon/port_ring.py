@@ -11,10 +11,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from corolistener.core.status.outlook import Outlook
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.membership import _Sender
-from corolistener.daemon.outlook import Outlook
 from corolistener.daemon.port_table import Outcome, PortTable
 from corolistener.daemon.turns import Turns
 from corolistener.effects.detached import detached

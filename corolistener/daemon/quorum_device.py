@@ -10,10 +10,10 @@ from corolistener.corosync import votequorum
 from corolistener.corosync.errors import Access, CsError, Exist, MessageError, TryAgain
 from corolistener.corosync.values import RingId
 from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
-from corolistener.daemon.asked import shown
 from corolistener.daemon.sessions import Frame, Request, Sessions, name_in, number_in
 from corolistener.effects.detached import started
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import shown
 
 CALL_S, AGAIN_S = 30.0, 0.02
 Call = Callable[[VoteQuorum], Frame]

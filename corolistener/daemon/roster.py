@@ -6,7 +6,7 @@ from collections.abc import Callable
 import corolistener
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.status.roster import Presence, Roster, Seat, leaving, roster_of
+from corolistener.core.status.roster import Presence, Roster, Seat
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.node import Node
@@ -28,7 +28,7 @@ class RosterRequests:
 
     async def _read_links(self) -> None:
         """Read the addresses of all links, once for each version of the file. The core knows only the first link."""
-        file = self._node.pump.core.state.local_file.file
+        file = self._node.core.files().own.id
         if file != self._read_for:
             self._read_for = file
             with contextlib.suppress(CorolistenerError):
@@ -42,13 +42,12 @@ class RosterRequests:
 
     async def _info(self, request: Request) -> Frame:
         await self._read_links()
-        state, status = self._node.pump.core.state, self._node.status()
-        roster = roster_of(state)
+        roster, status = self._node.core.roster(), self._node.status()
         own, disallowed = roster.seats[roster.me], roster.having(Presence.DISALLOWED)
         flags = {
             "two_node": roster.two_node,
             "disallowed": disallowed,
-            "shutdown": self._voting() or leaving(state),
+            "shutdown": self._voting() or self._node.core.leaving,
             "panic": status.panic,
         }
         return {
@@ -77,7 +76,7 @@ class RosterRequests:
 
     async def _nodes(self, request: Request) -> Frame:
         await self._read_links()
-        roster, master = roster_of(self._node.pump.core.state), self._node.status().master
+        roster, master = self._node.core.roster(), self._node.status().master
         rows = [self._row(seat, roster, master) for seat in roster.seats.values()]
         return {"nodes": [_device(roster), *rows] if roster.device else rows}
 

@@ -5,16 +5,17 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from corolistener.core.status.outlook import Outlook
 from corolistener.daemon.barriers import Barriers
 from corolistener.daemon.clock import now
 from corolistener.daemon.node import Node
 from corolistener.daemon.notify import Notify
-from corolistener.daemon.outlook import Outlook, events, outlook_of
 from corolistener.daemon.port_ring import PortRing
 from corolistener.daemon.ports import Ports
 from corolistener.daemon.quorum_device import QuorumDevice
 from corolistener.daemon.sessions import Sessions
 from corolistener.daemon.settings import PATH
+from corolistener.wire.control.status import events
 
 
 class Services:
@@ -38,7 +39,7 @@ class Services:
     def _look(self) -> Outlook:
         """Return the state that programs see. Events about a change are queued, so a takeover does not wait for subscribers."""
         old, pump = self._outlook, self._node.pump
-        new = outlook_of(pump.core.state, now(), old) if pump.broken is None else Outlook(version=old.version)
+        new = pump.core.outlook(now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:
             self._outlook = new
             self._ring.changed(new)

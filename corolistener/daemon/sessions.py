@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from corolistener.daemon.asked import shown
 from corolistener.errors import RequestRefused
 from corolistener.wire.control import ADMIN
+from corolistener.wire.control.arguments import shown
 
 Frame = dict[str, Any]
 NAME_MOST = 64

@@ -11,17 +11,17 @@ from typing import Any
 
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.events import LeaveAsked
-from corolistener.core.status import roster, vote_plans
+from corolistener.core.status import vote_plans
 from corolistener.corosync.errors import Busy, CsError
 from corolistener.daemon import tracker
 from corolistener.daemon.ballot import Ballot, Veto
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
-from corolistener.daemon.vm_frames import yes_in
 from corolistener.daemon.votes import VoteRequests
 from corolistener.effects import units
 from corolistener.effects.detached import detached
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
+from corolistener.wire.control.arguments import yes_in
 
 VOTE_SHARE = 0.6
 """The fraction of corosync's timeout that voters get at most if corosync asks. The remainder is for the graceful leave."""
@@ -45,7 +45,7 @@ class Shutdown:
 
     def begun(self) -> bool:
         """Return whether a vote is open, or this node is leaving for any reason."""
-        return self._turn.locked() or roster.leaving(self._node.pump.core.state)
+        return self._turn.locked() or self._node.core.leaving
 
     async def finished(self) -> None:
         """Return when the process may end: the node has left, and corosync has answered if a shutdown was the reason."""
@@ -158,7 +158,7 @@ class Shutdown:
         return vetoes
 
     def _own_veto(self, drain: bool) -> list[Veto]:
-        names = roster.vms_in_the_way(self._node.pump.core.state, drain)
+        names = self._node.core.vms_in_the_way(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
         reason = f"managed VMs are here ({shown}), first `corolistener drain {self._node.config.me}`"
         return [Veto("corolistener", os.getpid(), reason)] if names else []
@@ -169,7 +169,7 @@ class Shutdown:
         return why
 
     def _depart(self) -> None:
-        if not roster.leaving(self._node.pump.core.state):  # after SIGTERM, a second request would not wait for the VMs
+        if not self._node.core.leaving:  # after SIGTERM, a second request would not wait for the VMs
             self.departing = True
             self._node.take([LeaveAsked()])
 

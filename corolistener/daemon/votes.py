@@ -6,19 +6,18 @@ from functools import partial
 
 from corolistener.core.model.edits import Change, PushText
 from corolistener.core.status import vote_plans
-from corolistener.core.status.roster import Roster, roster_of
+from corolistener.core.status.roster import Roster
 from corolistener.coroconf.edit import replace_value
 from corolistener.coroconf.rewrite import with_node_edited
 from corolistener.coroconf.tree import parse
 from corolistener.corosync.cfg import MOST_REASON
 from corolistener.corosync.errors import CsError
 from corolistener.daemon import membership
-from corolistener.daemon.asked import shown
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
-from corolistener.daemon.vm_frames import node_in, yes_in
 from corolistener.effects.detached import detached
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import node_in, shown, yes_in
 
 WAIT_S, LOOK_S = 25.0, 0.05
 """Seconds that a request waits for the other nodes, and seconds between two checks."""
@@ -41,7 +40,7 @@ class VoteRequests:
 
     def changeable(self) -> Roster:
         """Return the roster. Raises RequestRefused if votes must not change now."""
-        roster = roster_of(self._node.pump.core.state)
+        roster = self._node.core.roster()
         vote_plans.check_changeable(roster)
         return roster
 
@@ -54,7 +53,7 @@ class VoteRequests:
                 progress({"code": "votes", "node": node, "votes": votes})
                 # The text keeps its version, so the master refuses it if another change came first.
                 answer = await self._change(PushText(with_node_edited(text, node, {"quorum_votes": str(votes)})), progress)
-        roster = roster_of(self._node.pump.core.state)
+        roster = self._node.core.roster()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
 
     async def _in_force(self) -> tuple[Roster, bytes]:
@@ -94,7 +93,7 @@ class VoteRequests:
 
     async def _kill(self, request: Request) -> Frame:
         node, reason = node_in(request.args, "node"), _reason_in(request.args)
-        vote_plans.check_kill(roster_of(self._node.pump.core.state), node, yes_in(request.args, "forced", False))
+        vote_plans.check_kill(self._node.core.roster(), node, yes_in(request.args, "forced", False))
         ring = self._node.status().ring
         await _corosync(partial(membership.kill, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)

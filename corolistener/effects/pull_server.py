@@ -22,6 +22,7 @@ from corolistener.effects.rotation import AGAIN, Keyring
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, PeerError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
+from corolistener.wire.pull import TOKENS_MOST
 
 CLIENTS_MOST = 16
 CLIENT_S = 5.0
@@ -29,7 +30,6 @@ CLIENT_S = 5.0
 ADMIT_S = 90.0
 """Timeout of an exchange in which a node is added to the nodelist. Nodes are added one after the other."""
 TOKEN_S = 3600
-TOKENS_MOST = 16
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """linux/in.h, linux/in6.h: listen on an address that no interface has yet."""
 

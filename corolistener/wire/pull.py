@@ -53,6 +53,8 @@ range of the kernel's client ports. pcsd, pacemaker_remote, booth, dlm, libvirt 
 LENGTH_BYTES = 4
 NONCE_BYTES = 32
 MAC_BYTES = 32
+TOKENS_MOST = 16
+"""Maximum number of join tokens that are valid at a time."""
 TEXT_MOST = 512 * 1024
 """Maximum size of a corosync.conf in bytes. 128 nodes with eight links need a tenth of it."""
 KEY_MOST = 4096

@@ -11,8 +11,9 @@ from daemon.serving import STATUS, Told
 from corolistener.cli import render, status
 from corolistener.core.model.config import ProofKind
 from corolistener.daemon.control import Peer
-from corolistener.daemon.operators import _name, _reason
+from corolistener.daemon.operators import _name
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.requests import reason_in
 
 from .conftest import Type
 
@@ -86,8 +87,8 @@ def test_a_refusal_is_one_line(typed: Type, daemon: Told) -> None:
 @pytest.mark.parametrize("reason", ["", "  ", "two\nlines", "x" * 501, None, 7])
 def test_a_reason_is_one_line(reason: object) -> None:
     with pytest.raises(RequestRefused, match="one line"):
-        _reason({"reason": reason})
-    assert _reason({"reason": " smoke "}) == "smoke"
+        reason_in({"reason": reason})
+    assert reason_in({"reason": " smoke "}) == "smoke"
 
 
 def test_who_asked_is_known_by_name_and_number() -> None:

@@ -19,10 +19,10 @@ from corolistener.cli import check_vms, render
 from corolistener.cli.findings import Found
 from corolistener.client import connect, connect_admin
 from corolistener.daemon.settings import Paths, Settings, Vms
-from corolistener.daemon.vm_frames import vms_frame
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.sim.script import Teller
+from corolistener.wire.control.vms import vms_frame
 
 from .conftest import Type
 from .test_config import CONF
@@ -111,7 +111,7 @@ def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told
     teller.play(["nodes 1", WATCHED, "boot", "settle", "vm create a b c on n1", "settle"])
 
     async def two_at_once(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
-        return vms_frame(teller.w.daemons[NodeId(1)].pump.core.state, {**args, "most": 2}, [])
+        return vms_frame(teller.w.daemons[NodeId(1)].pump.core, {**args, "most": 2}, [])
 
     daemon.answer = two_at_once
     told = json.loads(typed("vm", "list", "--json").out)

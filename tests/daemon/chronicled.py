@@ -9,11 +9,11 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.log_codes import Note
 from corolistener.daemon.catalogue import severity_of
 from corolistener.daemon.chronicle import Chronicle
-from corolistener.daemon.operators import status_frame
 from corolistener.effects.store.record import Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
 from corolistener.sim.script import Teller
+from corolistener.wire.control.status import status_frame
 
 START = datetime(2026, 1, 31, 17, 30, tzinfo=UTC)
 AFTER_MS = 100

@@ -49,19 +49,19 @@ class VirtualNode:
         return self.teller.w.daemons[self.me]
 
     @property
-    def pump(self) -> Any:
-        return self.daemon.pump
+    def core(self) -> Any:
+        return self.daemon.pump.core
 
     @property
     def config(self) -> Any:
         return self.daemon.config
 
     def status(self) -> Status:
-        status: Status = self.pump.core.status(Instant(self.daemon.now()))
+        status: Status = self.core.status(Instant(self.daemon.now()))
         return status
 
     def objection(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        why: str = self.pump.core.objection(name, self.daemon.now(), uuid, sharing)
+        why: str = self.core.objection(name, self.daemon.now(), uuid, sharing)
         return why
 
     def take(self, events: list[Any]) -> None:

@@ -6,11 +6,10 @@ import pytest
 
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.coroconf.facts import VERSION_MAX
-from corolistener.daemon.asked import LIST_MOST, check, shown
-from corolistener.daemon.operators import change_of
-from corolistener.daemon.vm_frames import name_in, order_of
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
+from corolistener.wire.control.arguments import LIST_MOST, check, shown
+from corolistener.wire.control.requests import change_of, name_in, order_of
 
 HUGE = 99999999999999999999
 

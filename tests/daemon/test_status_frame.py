@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from corolistener.daemon.operators import status_frame
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.script import Teller
+from corolistener.wire.control.status import status_frame
 
 from .serving import STATUS
 

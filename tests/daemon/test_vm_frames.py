@@ -17,11 +17,12 @@ from corolistener.core.protocol.requests import (
     StartOrder,
     StopOrder,
 )
-from corolistener.daemon.vm_frames import order_of, orders, plan_frame, vms_frame
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.script import Teller
 from corolistener.wire import control
+from corolistener.wire.control.requests import order_of, orders
+from corolistener.wire.control.vms import plan_frame, vms_frame
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 NODELIST = (N1, N2, N3)
@@ -34,7 +35,7 @@ def cluster(*commands: str) -> Teller:
 
 
 def frame(teller: Teller, at: int = 1, **args: Any) -> dict[str, Any]:
-    return vms_frame(teller.w.daemons[NodeId(at)].pump.core.state, args, [("printer", "it is not marked")])
+    return vms_frame(teller.w.daemons[NodeId(at)].pump.core, args, [("printer", "it is not marked")])
 
 
 def told(teller: Teller, name: str, at: int = 1) -> dict[str, Any]:
@@ -130,7 +131,7 @@ def test_without_a_quorum_nothing_is_said_of_the_others() -> None:
     teller = cluster("vm create a on n1", "vm create b on n2", "settle", "cut n1 | n2 n3", "advance 20s")
     assert (told(teller, "a")["state"], told(teller, "b")["state"]) == ("suspended", "in-doubt")
     with pytest.raises(RequestRefused) as refused:
-        plan_frame(teller.w.daemons[N1].pump.core.state, {"lose": [2]})
+        plan_frame(teller.w.daemons[N1].pump.core, {"lose": [2]})
     assert refused.value.code == "no-quorum"
 
 
@@ -161,7 +162,7 @@ def test_maintenance_and_hypervisors_that_are_silent() -> None:
 
 
 def planned(teller: Teller, **args: Any) -> dict[str, Any]:
-    return plan_frame(teller.w.daemons[N1].pump.core.state, args)
+    return plan_frame(teller.w.daemons[N1].pump.core, args)
 
 
 def test_a_plan_is_what_then_happens() -> None:

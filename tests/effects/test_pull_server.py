@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from corolistener.effects import pull_server
 from corolistener.effects.detached import detached
 from corolistener.effects.pull import Newcomer, Pull, Pulled, ask_removal, pull
-from corolistener.effects.pull_server import CLIENTS_MOST, TOKEN_S, TOKENS_MOST, PullServer, Tokens
+from corolistener.effects.pull_server import CLIENTS_MOST, TOKEN_S, PullServer, Tokens
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
@@ -465,6 +465,6 @@ def test_a_token_lives_an_hour_and_is_used_once() -> None:
 
 def test_the_oldest_token_makes_way() -> None:
     tokens = Tokens()
-    made = [wire.token_of(tokens.new()) for _ in range(TOKENS_MOST + 1)]
+    made = [wire.token_of(tokens.new()) for _ in range(wire.TOKENS_MOST + 1)]
     assert tokens.find(wire.token_id(made[0])) is None
     assert all(secret(tokens, token) == token for token in made[1:])

@@ -30,8 +30,6 @@ from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import doubts
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import Version
-from corolistener.core.protocol.actions import Answer, Multicast
-from corolistener.core.protocol.events import LedgerAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import OpenLedger
 from corolistener.ids import Instant, NodeId
@@ -110,20 +108,6 @@ def _new(s: LedgerScope, node: NodeId) -> bool:
 
 def _names(nodes: Collection[NodeId]) -> str:
     return ", ".join(map(str, nodes))
-
-
-def asked(s: LedgerScope, event: LedgerAsked, enough: Enough, told: Enough) -> None:
-    """Handle an operator request to open the ledger with the data of the present members."""
-    why = ""
-    if not s.quorate or not s.group.settled or s.me not in s.group.peers:
-        why = "this node is not part of a quorum"
-    elif s.replica.open:
-        why = "the ledger is open"
-    elif not obstacle(s, enough, told):
-        why = "the ledger is about to open"
-    else:
-        s.out.do(Multicast(OpenLedger(s.group.ring, event.by)))
-    s.out.do(Answer(event.request, done=True, code="refused" if why else "ok", fields=(("why", why),) if why else ()))
 
 
 def ordered(s: LedgerScope, message: OpenLedger) -> None:

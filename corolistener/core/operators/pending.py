@@ -2,9 +2,21 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
 from corolistener.core.protocol.messages import Ordered
 from corolistener.core.protocol.open_requests import OpenRequests
-from corolistener.ids import NodeId, Ticket
+from corolistener.ids import Instant, NodeId, Ticket
+
+LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked
+
+
+@dataclass(frozen=True, slots=True)
+class Uncommitted:
+    """A request that waits for the ledger. `delay_ms`: how long after the request a confirmation becomes a proof."""
+
+    event: LedgerRequest
+    until: Instant
+    delay_ms: int
 
 
 @dataclass(slots=True)
@@ -17,3 +29,4 @@ class PendingRequests:
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
     queue: list[tuple[NodeId, Ordered]] = field(default_factory=list)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
+    uncommitted: list[Uncommitted] = field(default_factory=list)

@@ -7,16 +7,14 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from corolistener.core.fencing import proofs
-from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import EMPTY, Panic, Placed, Rows
 from corolistener.core.placement import choices, inputs
-from corolistener.core.protocol.actions import Answer, Multicast
-from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked
+from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Alarm, Confirm
+from corolistener.core.protocol.messages import Alarm
 from corolistener.core.recovery import adoption, migration
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId, VmName
@@ -125,27 +123,3 @@ def settle_alarm(s: RecoveryScope, rows: Rows) -> None:
     else:
         return
     s.planning.alarm = None
-
-
-def asked(s: RecoveryScope, event: ConfirmAsked | AlarmAsked, now: Instant) -> None:
-    """Handle an operator request at this node: refuse it at once if it is impossible, else send it to all members."""
-    why, wait_ms = "", 0
-    match event:
-        case ConfirmAsked(_, node, by):
-            known = proofs.announced(s, node)
-            if presence.here(s, node) or node in s.group.ring_nodes:
-                why = f"node {node} is here: only a node that is gone can be confirmed"
-            elif node not in s.replica.ledger.known and node not in s.holders.unattended:
-                why = f"node {node} never was part of this cluster's quorum"
-            elif s.group.joined:
-                wait_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
-                s.out.do(Multicast(Confirm(node, known.boot, by)))
-        case AlarmAsked(_, calm, reason, at):
-            if calm == (s.replica.ledger.panic is None):
-                why = "there is no panic" if calm else "there is a panic already"
-            elif s.group.joined:
-                s.out.do(Multicast(Alarm(calm, reason, at)))
-    if not why and not s.group.joined:
-        why = "corosync is not connected"
-    fields = (("why", why),) if why else (("wait_ms", str(wait_ms)),) if wait_ms else ()
-    s.out.do(Answer(event.request, done=True, code="refused" if why else "ok", fields=fields))

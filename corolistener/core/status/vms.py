@@ -309,6 +309,12 @@ def _closed(s: StatusScope, node: NodeId) -> str:
     return "settings" if peer.capacity is None else "hypervisor-silent"
 
 
+def unmanaged_of(s: StatusScope) -> list[tuple[NodeId, Report]]:
+    """Return the instances that members report as unmanaged and that are not in the ledger, with their nodes."""
+    reported = ((node, each) for node in s.group.present for each in s.group.peers[node].inventory.instances)
+    return [(node, each) for node, each in reported if each.unmanaged and s.replica.ledger.row_of(each.vm) is None]
+
+
 def undecided(s: StatusScope, nodes: Iterable[NodeId]) -> tuple[Placed, ...]:
     """Return the VMs on these nodes that no plan includes, because they are frozen."""
     rows = s.replica.ledger.placements

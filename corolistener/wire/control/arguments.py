@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from corolistener.errors import RequestRefused
+from corolistener.ids import NodeId
 
 WHOLE_MOST = 2**53 - 1
 """The largest whole number that JSON, messages and files keep exactly."""
@@ -71,3 +72,29 @@ def _leaf(value: object, long: bool) -> None:
             raise ValueError("a text with a NUL in it")
         if size > TEXT_MOST and not long:
             raise ValueError(f"a text of {size} bytes; {TEXT_MOST} at most")
+
+
+def node_in(args: Frame, key: str, optional: bool = False) -> NodeId:
+    """Return a node id, or 0 if it is `optional` and missing. Raises RequestRefused."""
+    value = args.get(key)
+    if value is None and optional:
+        return NodeId(0)
+    if type(value) is not int or not 0 < value < 2**32:
+        raise RequestRefused("bad-request", f"{key}: expected the id of a node, found {shown(value)}")
+    return NodeId(value)
+
+
+def nodes_in(args: Frame, key: str) -> tuple[NodeId, ...]:
+    """Return the node ids of a list. Raises RequestRefused."""
+    value = args.get(key)
+    if not isinstance(value, list):
+        raise RequestRefused("bad-request", f"{key}: expected a list of node ids, found {shown(value)}")
+    return tuple(node_in({key: each}, key) for each in value)
+
+
+def yes_in(args: Frame, key: str, default: bool | None = None) -> bool:
+    """Return a boolean argument. Raises RequestRefused."""
+    value = args.get(key, default)
+    if not isinstance(value, bool):
+        raise RequestRefused("bad-request", f"{key}: expected true or false, found {shown(value)}")
+    return value

@@ -1,10 +1,8 @@
-"""The part of the core's state that programs see, and the events that follow from a change of it."""
+"""The part of the core's state that programs see."""
 
-from collections.abc import Iterator
 from typing import NamedTuple
 
-from corolistener.core.state import State
-from corolistener.daemon.sessions import Frame
+from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant
 
 
@@ -25,7 +23,7 @@ class Outlook(NamedTuple):
     """The nodes whose daemon runs."""
 
 
-def outlook_of(s: State, now: Instant, before: Outlook) -> Outlook:
+def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
     """Return the state that programs see. During view formation the former state is kept, but a loss of quorum shows at
     once."""
     group, quorate = s.group, s.quorum.quorate
@@ -42,21 +40,3 @@ def outlook_of(s: State, now: Instant, before: Outlook) -> Outlook:
     return Outlook(
         True, not stale, group.ring.seq, quorate, members, disallowed, master, s.in_force.file.version, group.present
     )
-
-
-def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
-    """Yield the events for subscribers (docs/client.md)."""
-    if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
-        yield {
-            "event": "STATECHANGE",
-            "quorate": new.quorate,
-            "generation": new.ring,
-            "members": list(new.members),
-            "joined": sorted(set(new.members) - set(old.members)),
-            "left": sorted(set(old.members) - set(new.members)),
-            "disallowed": list(new.disallowed),
-        }
-    if old.master != new.master:
-        yield {"event": "MASTER", "node": new.master}
-    if old.version != new.version:
-        yield {"event": "CONFIG_UPDATE", "version": new.version}

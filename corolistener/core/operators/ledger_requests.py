@@ -1,0 +1,84 @@
+"""Operator requests that change the ledger as a whole: `fence --confirm`, `panic`, `recover`, `recover --ledger`.
+
+They need no master: every member keeps them until one can carry them out. They are answered when the change is committed.
+"""
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from corolistener.core.fencing import proofs
+from corolistener.core.fencing.kinds import ByOperator
+from corolistener.core.ledger import replication, witnesses
+from corolistener.core.membership import presence
+from corolistener.core.operators.pending import LedgerRequest, Uncommitted
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.actions import Answer, Multicast
+from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
+from corolistener.core.protocol.messages import Alarm, Confirm, OpenLedger
+from corolistener.ids import Instant, NodeId
+
+WAIT_MS = 10_000
+"""After this time a request is answered with `pending`. It stays valid: without quorum the ledger does not change."""
+
+
+def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
+    """Refuse a request at once if it is impossible, else send it to all members."""
+    message: Confirm | Alarm | OpenLedger
+    delay_ms = 0
+    match event:
+        case ConfirmAsked(_, node, by):
+            known = proofs.announced(s, node)
+            why, message = _against_confirming(s, node), Confirm(node, known.boot, by)
+            delay_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
+        case AlarmAsked(_, calm, reason, at):
+            needless = "there is no panic" if calm else "there is a panic already"
+            why, message = needless if _applied(s, event) else "", Alarm(calm, reason, at)
+        case LedgerAsked(_, by):
+            why, message = _against_opening(s), OpenLedger(s.group.ring, by)
+        case _:
+            assert_never(event)
+    if why or not s.group.joined:
+        s.out.do(Answer(event.request, True, "refused", (("why", why or "corosync is not connected"),)))
+        return
+    s.out.do(Multicast(message))
+    s.requests.uncommitted.append(Uncommitted(event, Instant(now + WAIT_MS), delay_ms))
+
+
+def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
+    if presence.here(s, node) or node in s.group.ring_nodes:
+        return f"node {node} is here: only a node that is gone can be confirmed"
+    if node not in s.replica.ledger.known and node not in s.holders.unattended:
+        return f"node {node} never was part of this cluster's quorum"
+    return ""
+
+
+def _against_opening(s: OperatorsScope) -> str:
+    if not s.quorate or not s.group.settled or s.me not in s.group.peers:
+        return "this node is not part of a quorum"
+    if s.replica.open:
+        return "the ledger is open"
+    return "" if witnesses.obstacle(s, replication.enough, replication.told) else "the ledger is about to open"
+
+
+def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
+    """Answer the requests that are committed or have waited long enough. Return the deadlines of the others."""
+    for each in tuple(s.requests.uncommitted):
+        committed = _applied(s, each.event) and replication.committed(s) >= s.replica.version.index
+        if committed or now >= each.until:
+            s.requests.uncommitted.remove(each)
+            fields = (("wait_ms", str(each.delay_ms)),) if each.delay_ms else ()
+            s.out.do(Answer(each.event.request, True, "ok", fields if committed else (*fields, ("pending", "True"))))
+    return [each.until for each in s.requests.uncommitted]
+
+
+def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
+    """Return whether this node's ledger is as the request wants it."""
+    match event:
+        case ConfirmAsked(node=node):
+            return node not in proofs.owed(s) or s.replica.ledger.proven(node) is not None
+        case AlarmAsked(calm=calm):
+            return calm == (s.replica.ledger.panic is None)
+        case LedgerAsked():
+            return s.replica.open
+        case _:
+            assert_never(event)

@@ -1,0 +1,116 @@
+"""The questions that the daemon may ask the core. No question changes a decision."""
+
+from collections import Counter
+from collections.abc import Mapping
+
+from corolistener.core.model.reports import Report
+from corolistener.core.model.rows import Placed, Version
+from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.placement import contradictions
+from corolistener.core.protocol.requests import PolicyOrder
+from corolistener.core.state import State
+from corolistener.core.status.candidates import Destination, candidates_of
+from corolistener.core.status.files import Files, files_of
+from corolistener.core.status.forecast import Forecast, forecast_of
+from corolistener.core.status.node import Status, status_of
+from corolistener.core.status.outlook import Outlook, outlook_of
+from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
+from corolistener.core.status.vms import CarrierStatus, Selection, VmStatus, carriers_of, counts_of, unmanaged_of, vms_of
+from corolistener.core.vms import start_check
+from corolistener.ids import Instant, NodeId, VmName
+
+
+class Questions:
+    """The reading side of `Core`. Outside the core, only the engine and the simulator use `state` (tests/test_rooms.py)."""
+
+    state: State
+
+    @property
+    def me(self) -> NodeId:
+        """The id of this node."""
+        return self.state.me
+
+    @property
+    def ring(self) -> RingId:
+        """corosync's present ring."""
+        return self.state.group.ring
+
+    @property
+    def epoch(self) -> Epoch:
+        """The last primary view that this node was in."""
+        return self.state.standing.epoch
+
+    @property
+    def leaving(self) -> bool:
+        """Whether this node was asked to leave."""
+        return leaving(self.state)
+
+    @property
+    def holds_nothing(self) -> bool:
+        """Whether this node has surely released all duties of a master."""
+        return self.state.duties.nothing_held
+
+    def status(self, now: Instant) -> Status:
+        """Return the status of this node for operators."""
+        return status_of(self.state, now)
+
+    def objection(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
+        """Return why this VM must not start on this node now, for any requester; '' if it may. `uuid`: '' if unknown.
+        `sharing`: the VMs that share a disk with it."""
+        return start_check.objection(self.state, name, now, uuid, sharing)
+
+    def outlook(self, now: Instant, before: Outlook) -> Outlook:
+        """Return the state that programs see. `before`: the last answer."""
+        return outlook_of(self.state, now, before)
+
+    def roster(self) -> Roster:
+        """Return nodes, votes and quorum."""
+        return roster_of(self.state)
+
+    def files(self) -> Files:
+        """Return this node's corosync.conf and the one in force."""
+        return files_of(self.state)
+
+    def awaited(self) -> tuple[NodeId, ...]:
+        """Return the nodes whose fence agents wait, because the nodes may be booting."""
+        return tuple(self.state.fencing.awaited)
+
+    def placements(self) -> tuple[Version, Mapping[VmName, Placed]]:
+        """Return the version of this node's ledger, and its placements. They are valid until the next step."""
+        return self.state.replica.version, self.state.replica.ledger.placements
+
+    def running_on(self, node: NodeId) -> list[VmName]:
+        """Return the VMs that should run on a node."""
+        return [row.vm.name for row in self.state.replica.ledger.on(node) if row.on]
+
+    def vms(self, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
+        """Return the status of the selected VMs, sorted by name, and whether there are more."""
+        return vms_of(self.state, selection)
+
+    def vm_counts(self) -> tuple[Counter[str], Counter[str]]:
+        """Return the number of VMs in each state, and the number of waiting VMs for each reason."""
+        return counts_of(self.state)
+
+    def unmanaged(self) -> list[tuple[NodeId, Report]]:
+        """Return the unmanaged instances that members report, with their nodes."""
+        return unmanaged_of(self.state)
+
+    def carriers(self) -> tuple[CarrierStatus, ...]:
+        """Return the nodes with their capacity for VMs, sorted by id."""
+        return carriers_of(self.state)
+
+    def candidates(self, name: VmName) -> tuple[Destination, ...]:
+        """Return for each other node whether it could take this VM, and why not."""
+        return candidates_of(self.state, name)
+
+    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
+        """Return where the VMs of these nodes would go. Raises RequestRefused."""
+        return forecast_of(self.state, nodes, drained)
+
+    def contradiction(self, order: PolicyOrder) -> str:
+        """Return why no placement can satisfy this policy; '' if one can."""
+        return contradictions.objection(self.state, order)
+
+    def vms_in_the_way(self, drain: bool) -> list[VmName]:
+        """Return the VMs that make this node vote against its shutdown. `drain`: there is time to move them off."""
+        return vms_in_the_way(self.state, drain)

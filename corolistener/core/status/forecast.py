@@ -1,0 +1,33 @@
+"""What the master would decide if nodes were lost or drained now, for `corolistener plan`."""
+
+from dataclasses import dataclass
+
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement.inputs import what_if
+from corolistener.core.placement.planner import Plan
+from corolistener.core.status.scope import StatusScope
+from corolistener.core.status.vms import undecided
+from corolistener.errors import RequestRefused
+from corolistener.ids import NodeId, VmName
+
+
+@dataclass(frozen=True, slots=True)
+class Forecast:
+    """`sources`: the present node of each VM. `frozen`: VMs that no plan includes. `quorate`: the others keep the quorum."""
+
+    plan: Plan
+    sources: dict[VmName, NodeId]
+    frozen: tuple[Placed, ...]
+    quorate: bool
+
+
+def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
+    """Return the forecast. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
+    known = {*(entry.id for entry in s.in_force.nodes), *s.replica.ledger.holders()}
+    if strange := sorted(nodes - known):
+        raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
+    if not s.quorate or not s.replica.open:
+        raise RequestRefused("no-quorum", "this node is in no quorum that agrees on who runs what; nothing can be planned")
+    sources = {name: row.node for name, row in s.replica.ledger.placements.items() if row.node in nodes}
+    quorate = drained or s.quorum.holds(set(s.group.present) - nodes)
+    return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate)

@@ -1,0 +1,207 @@
+"""Reads operator requests from control frames: orders about VMs and nodes, and changes of corosync.conf."""
+
+import base64
+import re
+from collections.abc import Iterable
+
+from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
+from corolistener.core.protocol.messages import TEXT_MOST
+from corolistener.core.protocol.requests import (
+    FenceOrder,
+    ForgetOrder,
+    MaintenanceOrder,
+    MoveOrder,
+    Order,
+    Policy,
+    PolicyOrder,
+    StartOrder,
+    StopOrder,
+)
+from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX, VERSION_MAX
+from corolistener.errors import RequestRefused
+from corolistener.ids import NodeId, VmName
+from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown, yes_in
+from corolistener.wire.pull import TOKENS_MOST
+
+GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
+"""Valid names for a group of VMs. A name is one word in the hypervisor's metadata and on command lines."""
+NAME_MOST, UUID_MOST = 255, 64
+"""Maximum length of a VM's name (bytes) and UUID (characters). Hypervisors use the name as a file name."""
+RANK_MOST = 2**31 - 1
+REASON_MOST = 500
+"""Maximum characters in the reason for a panic: the reason is shown at the top of every output."""
+
+
+def orders(verb: str) -> bool:
+    """Whether a verb is an operator request of core/protocol/requests."""
+    return verb in ("vm-start", "vm-stop", "vm-move", "vm-set", "vm-forget", "maintenance", "fence")
+
+
+def order_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> Order:
+    """Return the operator request in a frame. Raises RequestRefused `bad-request` or `unknown-node` with the reason."""
+    match verb:
+        case "vm-start":
+            return StartOrder(name_in(args), node_in(args, "node", optional=True))
+        case "vm-forget":
+            return ForgetOrder(name_in(args))
+        case "vm-stop":
+            return StopOrder(name_in(args), yes_in(args, "force", False))
+        case "vm-move":
+            return MoveOrder(name_in(args), node_in(args, "to", optional=True), yes_in(args, "live", True))
+        case "vm-set":
+            return PolicyOrder(name_in(args), policy_in(args, nodelist))
+        case "maintenance":
+            on = yes_in(args, "on")
+            return MaintenanceOrder(node_in(args, "node"), on, on and yes_in(args, "drain", False))
+        case "fence":
+            return FenceOrder(node_in(args, "node"))
+        case _:
+            pass
+    raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")
+
+
+def policy_in(args: Frame, nodelist: Iterable[NodeId]) -> Policy:
+    """Return the changes of a VM's policy. Raises RequestRefused, also if there are none or a node is not in the nodelist."""
+    nodes = args.get("nodes")
+    if nodes is not None:
+        nodes = frozenset(nodes_in(args, "nodes"))
+        if strange := sorted(nodes - set(nodelist)):
+            raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
+    policy = Policy(
+        priority=_rank(args, "priority"),
+        start_order=_rank(args, "order"),
+        together=_groups(args, "together"),
+        apart=_groups(args, "apart"),
+        nodes=nodes,
+        managed=yes_in(args, "managed") if args.get("managed") is not None else None,
+    )
+    if policy == Policy():
+        raise RequestRefused("bad-request", "nothing to change: priority, order, together, apart, nodes or managed is missing")
+    return policy
+
+
+def name_in(args: Frame) -> VmName:
+    """Return the VM's name. Raises RequestRefused."""
+    name = args.get("vm")
+    if not isinstance(name, str) or not name or len(name.encode()) > NAME_MOST:
+        raise RequestRefused("bad-request", f"vm: expected a name, found {shown(name)}")
+    return VmName(name)
+
+
+def start_in(args: Frame) -> tuple[VmName, str, tuple[str, ...]]:
+    """Return name, UUID and disks of the VM that libvirt is about to start. The UUID is '' if the hook has another version.
+    Raises RequestRefused."""
+    uuid, disks = args.get("uuid", ""), args.get("disks", [])
+    if not isinstance(uuid, str) or len(uuid) > UUID_MOST:
+        raise RequestRefused("bad-request", f"uuid: expected a UUID, found {shown(uuid)}")
+    if not isinstance(disks, list) or not all(isinstance(each, str) for each in disks):
+        raise RequestRefused("bad-request", f"disks: expected a list of places, found {shown(disks)}")
+    return name_in(args), uuid, tuple(disks)
+
+
+def _rank(args: Frame, key: str) -> int | None:
+    value = args.get(key)
+    if value is not None and (type(value) is not int or not -RANK_MOST <= value <= RANK_MOST):
+        raise RequestRefused("bad-request", f"{key}: expected a whole number of at most {RANK_MOST}, found {shown(value)}")
+    return value
+
+
+def _groups(args: Frame, key: str) -> frozenset[str] | None:
+    value = args.get(key)
+    if value is None:
+        return None
+    if not isinstance(value, list) or not all(isinstance(each, str) and GROUP.fullmatch(each) for each in value):
+        raise RequestRefused("bad-request", f"{key}: expected names of letters, digits and .:_- , found {shown(value)}")
+    return frozenset(value)
+
+
+def change_of(verb: str, args: Frame) -> Change:
+    """Return the requested change of corosync.conf. Raises RequestRefused `bad-request` with the reason."""
+    try:
+        match verb:
+            case "config-push":
+                return _pushed(args)
+            case "config-revert":
+                return RevertTo(whole_in(args, "version", VERSION_MAX))
+            case "node-add":
+                return _added(args)
+            case "node-edit":
+                return EditNode(
+                    NodeId(whole_in(args, "id", NODEID_MAX)),
+                    None if args.get("name") is None else _text(args, "name"),
+                    None if args.get("priority") is None else whole_in(args, "priority", PRIO_MAX),
+                    _switch(args),
+                )
+            case "node-remove":
+                return RemoveNode(NodeId(whole_in(args, "id", NODEID_MAX)))
+            case _:
+                pass
+    except KeyError as missing:
+        raise RequestRefused("bad-request", f"{verb}: {missing.args[0]} is missing") from None
+    except (TypeError, ValueError) as error:  # base64 raises binascii.Error, which is a ValueError, and plain ValueErrors
+        raise RequestRefused("bad-request", f"{verb}: {error}") from None
+    raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")
+
+
+def _added(args: Frame) -> AddNode | AddNodes:
+    """Return the change that adds the node at `address`, or the nodes at `addresses`. The number of nodes is limited to the
+    number of join tokens that can exist at a time."""
+    priority, replication = whole_in(args, "priority", PRIO_MAX, 0), _switch(args)
+    addresses = args.get("addresses")
+    if addresses is None:
+        number, name = NodeId(whole_in(args, "id", NODEID_MAX, 0)), _text(args, "name", "")
+        return AddNode(_text(args, "address"), number, name, priority, replication)
+    if not isinstance(addresses, list) or not 1 <= len(addresses) <= TOKENS_MOST:
+        raise RequestRefused("bad-request", f"addresses: expected 1 to {TOKENS_MOST} addresses, found {shown(addresses)}")
+    if single := [name for name in ("address", "id", "name") if args.get(name) is not None]:
+        raise RequestRefused("bad-request", f"{single[0]}: for one node only, and not together with addresses")
+    texts = [_text({"addresses": each}, "addresses") for each in addresses]
+    return AddNodes(tuple(AddNode(text, priority=priority, replication=replication) for text in texts))
+
+
+def _pushed(args: Frame) -> PushText:
+    text = args["text"]
+    if not isinstance(text, str):
+        raise RequestRefused("bad-request", f"text: expected base64, found {shown(text)}")
+    pushed = base64.b64decode(text, validate=True)
+    if len(pushed) > TEXT_MOST:
+        raise RequestRefused("bad-request", f"text: {len(pushed)} bytes are too many for a corosync.conf: {TEXT_MOST} at most")
+    return PushText(pushed)
+
+
+def whole_in(args: Frame, name: str, most: int, default: int | None = None) -> int:
+    """Return a whole number from 0 to `most`. Raises RequestRefused, or KeyError if it is missing and has no default."""
+    value = args.get(name)
+    if value is None:
+        if default is None:
+            raise KeyError(name)
+        return default
+    if type(value) is not int or not 0 <= value <= most:
+        raise RequestRefused("bad-request", f"{name}: expected a whole number from 0 to {most}, found {shown(value)}")
+    return value
+
+
+def _text(args: Frame, name: str, default: str | None = None) -> str:
+    value = args.get(name)
+    if value is None:
+        if default is None:
+            raise KeyError(name)
+        return default
+    if not isinstance(value, str) or not value.isprintable():
+        raise RequestRefused("bad-request", f"{name}: expected one line of text, found {shown(value)}")
+    return value
+
+
+def reason_in(args: Frame) -> str:
+    """Return the reason for a panic, which is one line of text. Raises RequestRefused."""
+    reason = args.get("reason")
+    if not isinstance(reason, str) or not reason.strip() or not reason.isprintable() or len(reason) > REASON_MOST:
+        raise RequestRefused("bad-request", f"reason: expected one line of at most {REASON_MOST} characters")
+    return reason.strip()
+
+
+def _switch(args: Frame) -> bool | None:
+    value = args.get("replication")
+    if value not in (None, "on", "off"):
+        raise RequestRefused("bad-request", f"replication: expected on or off, found {shown(value)}")
+    return None if value is None else value == "on"

@@ -1,0 +1,142 @@
+"""Makes the answer to the request `status`, and the events for subscribers."""
+
+from collections.abc import Iterator
+from dataclasses import asdict
+
+import corolistener
+from corolistener.core.mastership.differences import Difference
+from corolistener.core.model.config import CloudAddress
+from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.model.view import NO_RING
+from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, Status
+from corolistener.core.status.outlook import Outlook
+from corolistener.wire.control.arguments import Frame
+
+_HOOK = {True: "silent", False: "called", None: None}
+_STATES = {True: "held", False: "none", None: "in-doubt"}
+
+
+def status_frame(
+    status: Status, uptime_ms: int, cloud: CloudAddress | None, unusable: str = "", silent: bool | None = None
+) -> Frame:
+    """Return the answer to `status`, with the keys in cli/json_keys. `unusable`: why the current settings file cannot be used.
+    `silent`: True if libvirt does not call our hook, None if that is not known yet."""
+    duties = dict(status.duties)
+    own = next((n for n in status.nodes if n.id == status.me), None)
+    role = "none"
+    if status.quorate and status.master is not None:
+        role = "master" if status.master == status.me else "slave"
+    return {
+        "version": corolistener.__version__,
+        "protocol": PROTOCOL,
+        "level": status.level,
+        "held_back_by": list(status.held_back_by),
+        "uptime_ms": uptime_ms,
+        "cluster": status.cluster,
+        "node": {"id": status.me, "name": own.name if own else "", "address": own.address if own else ""},
+        "role": role,
+        "mode": status.mode,
+        "phase": status.phase,
+        "acting": status.acting,
+        "quorate": status.quorate,
+        "ring": str(status.ring) if status.ring != NO_RING else None,
+        "epoch": str(status.epoch) if status.epoch.seq else None,
+        "master": status.master,
+        "waits_for": list(status.waits_for),
+        "lease": {"valid": status.lease_ms_left > 0, "ms_left": status.lease_ms_left},
+        "nodes": [_node_frame(each, status) for each in status.nodes],
+        "config": {"version": status.agreed.version, "sha256": status.agreed.sha256, "rewriting": status.rewriting},
+        "file": {"version": status.file.version, "sha256": status.file.sha256},
+        "address": None if cloud is None else _address_frame(cloud, status),
+        "service": {"state": {True: "running", False: "stopped", None: "in-doubt"}[duties["service"]]},
+        "locks": {"service": duties["service-lock"] is True, "relocated": duties["relocated-lock"] is True},
+        "bad_messages": status.bad_messages,
+        "ledger": _ledger_frame(status.ledger),
+        "owed": [_debt_frame(debt) for debt in status.owed],
+        "proven": [{"node": node, "proof": proof} for node, proof in status.proven],
+        "foreign": status.foreign or None,
+        "unusable": unusable or None,
+        "hook": _HOOK[silent],
+        "differences": [_difference_frame(each) for each in status.differences],
+        "missing_links": [{"node": node, "other": other, "heard_by": by} for node, other, by in status.missing_links],
+        "corosync_stopped": status.corosync_stopped,
+        "rolled_back": None if status.rolled_back is None else asdict(status.rolled_back),
+        "panic": None
+        if status.panic is None
+        else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
+    }
+
+
+def _address_frame(cloud: CloudAddress, status: Status) -> Frame:
+    return {
+        "ip": cloud.ip,
+        "prefix": cloud.prefix,
+        "device": cloud.device,
+        "state": _STATES[dict(status.duties)["address"]],
+        "appeared": [{"device": name, "times": times, "ms_ago": ms} for name, times, ms in status.appeared],
+    }
+
+
+def _difference_frame(each: Difference) -> Frame:
+    return {"node": each.node, "setting": each.setting, "here": each.here, "there": each.there}
+
+
+def _debt_frame(debt: Debt) -> Frame:
+    return {
+        "node": debt.node,
+        "vms": debt.vms,
+        "proof": debt.proof or None,
+        "agent_waits_ms": debt.agent_waits_ms,
+        **({"agent_said": debt.agent_said} if debt.agent_said else {}),
+    }
+
+
+def _ledger_frame(ledger: LedgerStatus) -> Frame:
+    return {
+        "version": str(ledger.version),
+        "stored": str(ledger.stored),
+        "open": ledger.open,
+        "stable": ledger.stable,
+        "placements": ledger.placements,
+        "doubt": ledger.doubt or None,
+        "waits": ledger.waits or None,
+        "owner": ledger.owner or None,
+    }
+
+
+def _node_frame(node: NodeStatus, status: Status) -> Frame:
+    role = "-"
+    if node.joined and node.member and status.quorate:
+        role = "M" if node.id == status.master else "S"
+    return {
+        "id": node.id,
+        "name": node.name,
+        "ip": node.address,
+        "status": "joined" if node.joined else "left",
+        "role": role,
+        "priority": node.priority,
+        "replication": node.replication,
+        "config_version": node.config.version if node.config is not None else None,
+        "member": node.member,
+        "eligible": node.member and not node.obstacles,
+        "why": list(node.obstacles) if node.member else ["no-daemon" if node.joined else "left"],
+        "unable": node.unable or None,
+    }
+
+
+def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
+    """Yield the events for subscribers (docs/client.md)."""
+    if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
+        yield {
+            "event": "STATECHANGE",
+            "quorate": new.quorate,
+            "generation": new.ring,
+            "members": list(new.members),
+            "joined": sorted(set(new.members) - set(old.members)),
+            "left": sorted(set(old.members) - set(new.members)),
+            "disallowed": list(new.disallowed),
+        }
+    if old.master != new.master:
+        yield {"event": "MASTER", "node": new.master}
+    if old.version != new.version:
+        yield {"event": "CONFIG_UPDATE", "version": new.version}

@@ -1,0 +1,170 @@
+"""Makes the answers to the requests `vms` and `plan`, with the keys in cli/json_keys."""
+
+from collections.abc import Iterable
+from dataclasses import asdict
+
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Capacity
+from corolistener.core.placement.obstacles import Refusal
+from corolistener.core.questions import Questions
+from corolistener.core.status.vms import IN_DOUBT, CarrierStatus, Selection, VmStatus
+from corolistener.errors import RequestRefused
+from corolistener.ids import VmName
+from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown, yes_in
+
+MOST = 500
+"""Maximum number of VMs in one answer, because the size of a frame is limited."""
+KIB = 1024
+
+
+def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]) -> Frame:
+    """Return the answer to `vms`. Raises RequestRefused."""
+    names, after = args.get("names"), args.get("after", "")
+    if names is not None and not (isinstance(names, list) and all(isinstance(each, str) for each in names)):
+        raise RequestRefused("bad-request", f"names: expected a list of names, found {shown(names)}")
+    if not isinstance(after, str):
+        raise RequestRefused("bad-request", f"after: expected a name, found {shown(after)}")
+    most = args.get("most", MOST)
+    if type(most) is not int or not 0 <= most <= MOST:
+        raise RequestRefused("bad-request", f"most: expected 0 to {MOST}, found {shown(most)}")
+    node = node_in(args, "node") if args.get("node") is not None else None
+    picked = frozenset(map(VmName, names)) if names is not None else None
+    vms, more = core.vms(Selection(picked, node, VmName(after), most))
+    first = names is None and not after
+    states, owed = core.vm_counts() if most == 0 else ({}, {})
+    called = {entry.id: entry.name for entry in core.files().nodes}
+    explained = yes_in(args, "explain", False) and len(vms) == 1
+    return {
+        **({"candidates": [asdict(each) for each in core.candidates(vms[0].placed.vm.name)]} if explained else {}),
+        "vms": [_vm(each, called.get(each.placed.node, "")) for each in vms],
+        "more": vms[-1].placed.vm.name if more and vms else None,
+        "states": dict(states),
+        "owed": dict(owed),
+        "nodes": [_carrier(each) for each in core.carriers()] if first else [],
+        "unmanaged": _let_go(core, unmanaged) if first else [],
+    }
+
+
+def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:
+    """Return the unmanaged VMs of this node, and those that members report and that are not in the ledger."""
+    found: list[Frame] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
+    for node, each in core.unmanaged():
+        found = [one for one in found if one["name"] != each.vm.name]
+        found.append({"name": each.vm.name, "why": each.unmanaged, "node": node})
+    return found
+
+
+def _vm(status: VmStatus, node_name: str) -> Frame:
+    row, vm = status.placed, status.placed.vm
+    return {
+        "name": vm.name,
+        "node": row.node,
+        "node_name": node_name,
+        "to": row.to or None,
+        "state": status.state,
+        "pause": status.pause,
+        "on": row.on,
+        "frozen": row.frozen,
+        "generation": row.generation,
+        "priority": vm.priority,
+        "order": vm.start_order,
+        "memory_mib": vm.memory_kib // KIB,
+        "cpus": vm.cpus,
+        "storages": sorted(vm.storages),
+        "together": sorted(vm.together),
+        "apart": sorted(vm.apart),
+        "nodes": None if vm.nodes is None else sorted(vm.nodes),
+        "definition": vm.definition,
+        "live": row.live,
+        "tried": list(row.tried),
+        "local": list(status.local),
+        "unmanaged": status.unmanaged,
+        "unkept": status.unkept,
+        "agent_said": status.agent_said,
+        "bound": status.bound,
+        "lacks": [{"node": node, "need": need} for node, need in status.lacks],
+        "others": [{"node": node, "uuid": uuid} for node, uuid in status.others],
+        "uuid": vm.uuid,
+        "troubles": [
+            {"node": node, "why": each.why, "given_up": each.given_up == row.generation} for node, each in status.troubles
+        ],
+        "copies": [
+            {
+                "node": node,
+                "state": each.state.value if each.state is not None else IN_DOUBT,
+                "generation": each.generation,
+                "stray": each.rogue,
+                "stuck": each.stuck,
+            }
+            for node, each in status.instances
+        ],
+        "owed": status.owed,
+        "why": status.why,
+        "refusals": _refusals(status.refusals),
+    }
+
+
+def _refusals(refusals: Iterable[Refusal]) -> list[Frame]:
+    return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]
+
+
+def _carrier(status: CarrierStatus) -> Frame:
+    maintenance = status.maintenance
+    return {
+        "id": status.node,
+        "name": status.name,
+        "here": status.here,
+        "takes": not status.why,
+        "why": status.why,
+        **_capacity(status.capacity, status.free_kib),
+        "vms": status.vms,
+        "maintenance": None
+        if maintenance is None
+        else {"drained": maintenance.drained, "by": maintenance.by, "leaving": bool(maintenance.incarnation)},
+    }
+
+
+def _capacity(capacity: Capacity | None, free_kib: int) -> Frame:
+    if capacity is None:
+        return dict.fromkeys(("memory_mib", "reserved_percent", "free_mib", "cpus", "limit", "storages", "lacks"))
+    return {
+        "memory_mib": capacity.memory_kib // KIB,
+        "reserved_percent": capacity.reserved_memory_percent,
+        "free_mib": free_kib // KIB,
+        "cpus": capacity.cpus,
+        "limit": capacity.vm_limit,
+        "storages": sorted(capacity.storages),
+        "lacks": sorted(capacity.lacks),
+    }
+
+
+def plan_frame(core: Questions, args: Frame) -> Frame:
+    """Return the answer to `plan`. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
+    drained = args.get("drain") is not None
+    if drained == (args.get("lose") is not None):
+        raise RequestRefused("bad-request", "plan: either lose or drain is wanted")
+    nodes = frozenset((node_in(args, "drain"),) if drained else nodes_in(args, "lose"))
+    forecast = core.plan(nodes, drained)
+    return {
+        "placements": [
+            {
+                "vm": each.vm.name,
+                "from": forecast.sources[each.vm.name],
+                "to": each.node,
+                "reason": each.reason.choice.value if each.reason is not None else "",
+                "joined": each.reason.joined if each.reason is not None else "",
+                "left_mib": each.reason.left_kib // KIB if each.reason is not None else 0,
+            }
+            for each in forecast.plan.placements
+        ],
+        "owed": [
+            {"vm": each.vm.name, "from": forecast.sources[each.vm.name], "refusals": _refusals(each.refusals)}
+            for each in forecast.plan.owed
+        ],
+        "frozen": [_frozen(row) for row in forecast.frozen],
+        "quorate": forecast.quorate,
+    }
+
+
+def _frozen(row: Placed) -> Frame:
+    return {"vm": row.vm.name, "from": row.node, "why": row.frozen}
