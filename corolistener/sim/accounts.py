@@ -54,6 +54,12 @@ def kept(world: "World", nodes: Collection[NodeId]) -> bool:
     return 2 * votes(world, every & set(nodes)) > votes(world, every)
 
 
+def irreplaceable(world: "World", nodes: Collection[NodeId]) -> bool:
+    """Return whether these nodes are a majority of all nodes that ever had the ledger. The others must wait for them."""
+    known = {node for machine in world.machines.values() for node in machine.memory.ledger.known}
+    return 2 * votes(world, known & set(nodes)) > votes(world, known)
+
+
 def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
     """Return whether every majority knows the content of these disks.
 

@@ -456,6 +456,7 @@ EDITS: dict[str, Callable[[bytes, str], bytes]] = {
     "latin": lambda text, value: text.replace(
         b"nodeid: %s\n" % value.encode(), b"nodeid: %s\n\t\tname: \xe4\n" % value.encode(), 1
     ),
+    "heavy": lambda text, value: text.replace(b"name: %s\n" % value.encode(), b"name: %s\nquorum_votes: 5\n" % value.encode()),
     "unchanged": lambda text, value: text,
 }
 

@@ -12,7 +12,7 @@ from random import Random
 from corolistener.core.model.config import OnTakeover, Serving, Timing
 from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
-from corolistener.sim import care_faults, checkers, cluster, corosync_lane, list_faults, service_faults
+from corolistener.sim import accounts, care_faults, checkers, cluster, corosync_lane, list_faults, service_faults
 from corolistener.sim.conditions import CONDITIONS
 from corolistener.sim.episodes import episodes
 from corolistener.sim.fault import Fault
@@ -234,8 +234,9 @@ class Played:
             for entry in self.plan.entries:
                 inject(self.world, entry)
             self.world.heap.run(self.plan.ends)
-            heal(self.world, self.plan.absent)
-            settle(self.world, self.plan.absent)
+            absent = () if accounts.irreplaceable(self.world, self.plan.absent) else self.plan.absent
+            heal(self.world, absent)
+            settle(self.world, absent)
         except Exception as error:
             said = str(error) if isinstance(error, checkers.Violated) else f"{type(error).__name__}: {error}"
             self.violation = f"at {self.world.heap.now} ms: {said}"

@@ -11,9 +11,12 @@ from typing import Any
 
 import pytest
 
+from corolistener.client import ClientError
 from corolistener.client.session import Client
-from corolistener.daemon.budgets import READERS, SNAPSHOT_S
+from corolistener.daemon.budgets import ADMINS, READERS, SNAPSHOT_S
+from corolistener.daemon.control import ControlServer
 from corolistener.daemon.turns import SAVED_S, Turns
+from corolistener.errors import RequestRefused
 from corolistener.wire.control import ADMIN, CLIENT
 from daemon.serving import STATUS, Told, serving
 
@@ -65,13 +68,18 @@ def handler() -> Told:
 
 
 @pytest.fixture
-def run_dir(handler: Told) -> Iterator[Path]:
+def run_dir() -> Iterator[Path]:
     """A directory that every user may enter. Only root may enter pytest's own directories."""
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
-        with serving(f"{directory}/run", handler) as server:
-            server.budgets[READERS].limits = READERS._replace(places=PLACES, places_each=PLACES_EACH, held=HELD)
-            yield Path(directory, "run")
+        yield Path(directory, "run")
+
+
+@pytest.fixture(autouse=True)
+def server(run_dir: Path, handler: Told) -> Iterator[ControlServer]:
+    with serving(str(run_dir), handler) as server:
+        server.budgets[READERS].limits = READERS._replace(places=PLACES, places_each=PLACES_EACH, held=HELD)
+        yield server
 
 
 @pytest.fixture
@@ -125,6 +133,24 @@ def test_those_who_do_not_read_and_the_idle_take_no_place_of_root(run_dir: Path,
         assert one.status() == two.status() == STATUS
     assert any(code == "control-full" for code, _ in handler.notes)
     assert len([code for code, _ in handler.notes if code == "control-full"]) < 20
+
+
+def test_sabotage_every_reader_gets_a_new_answer(
+    run_dir: Path, handler: Told, crowd: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("corolistener.daemon.budgets.SHARED", ())
+    process = crowd(NOBODY, PLACES_EACH, 2, True)
+    assert said(process) == f"answers {2 * PLACES_EACH}\n"
+    assert sum(verb == "vms" for verb, _ in handler.asked) == 2 * PLACES_EACH
+
+
+def test_sabotage_root_has_no_places_of_its_own(server: ControlServer, run_dir: Path, crowd: Any) -> None:
+    shared = server.budgets[ADMINS] = server.budgets[READERS]
+    shared.limits = shared.limits._replace(evicts=False)
+    for uid in (NOBODY, OTHER):
+        assert said(crowd(uid, PLACES_EACH, 1, True)) == f"answers {PLACES_EACH}\n"
+    with pytest.raises((ClientError, RequestRefused)):
+        root_is_answered(run_dir)
 
 
 def test_an_idle_one_makes_way_for_the_same_user(run_dir: Path, crowd: Any) -> None:

@@ -89,6 +89,11 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         return outcome
     if why := _costs_quorum(s, cluster):
         return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
+    if request.operators and (changed := _votes_changed(s, cluster)) > 1:
+        why = (
+            f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
+        )
+        return Outcome(Result.FAILED, f"{why}: `corolistener votes` changes them one at a time")
     listed = {entry.id for entry in cluster.nodes}
     for node in proofs.owed(s):
         if node not in listed and ledger.proven(node) is None:
@@ -96,6 +101,12 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
             mend = f"`corolistener fence {node}`, or switch it off and `corolistener fence --confirm {node}`"
             return Outcome(Result.FAILED, f"node {node} may still run {names}, and nothing proves that it does not: {mend}")
     return outcome
+
+
+def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
+    """Return how many votes the file gives to, or takes from, nodes that stay in the list (decisions/0040)."""
+    before = {entry.id: entry.votes for entry in s.in_force.nodes}
+    return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 
 
 def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
