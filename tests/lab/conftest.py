@@ -84,7 +84,7 @@ def package(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (built := list(directory.glob("*.deb"))):
-            words = [CHECKOUT / "scripts/package", directory]
+            words = ["env", "DPKG_DEB_COMPRESSOR_LEVEL=1", str(CHECKOUT / "scripts/package"), str(directory)]
             done = subprocess.run(words, capture_output=True, text=True, timeout=BUILD_LIMIT_S, check=False)
             assert done.returncode == 0, done.stderr
             built = [Path(done.stdout.strip())]

@@ -423,6 +423,8 @@ class Machine:
         if pid is None:
             raise LabError(f"{self.name}: {unit} does not run")
         os.kill(pid, number)
+        if number == signal.SIGKILL:  # its sockets close before the process is gone
+            poll(lambda: stat(pid) is None, LIMIT_S, 0.003)
 
     def stop(self, unit: str, number: int = signal.SIGTERM, limit_s: float = LIMIT_S) -> None:
         """End a unit and its supervisor, if they run. Raise AssertionError if they have not ended after `limit_s` s.

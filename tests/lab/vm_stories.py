@@ -112,6 +112,7 @@ class Vms:
         node.hypervisor.define(name)
         node.hypervisor.virsh("start", name)
         self.witness.await_running(name, node)
+        wait_for(lambda: self.witness.starts(name), f"{name} has booted")
         self.cared_for(name)
 
     def install_hooks(self) -> None:
