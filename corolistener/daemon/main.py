@@ -17,7 +17,7 @@ from corolistener.core.model.config import Cluster
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import behind, cman, conf_edits, kept_uri, last_good, let_go, start
+from corolistener.daemon import behind, cman, conf_edits, kept_uri, last_good, let_go, realtime, start
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.control import ControlServer
 from corolistener.daemon.estate import WATCHDOG
@@ -49,8 +49,6 @@ REMIND_S = 60.0
 LISTEN_AGAIN_S = 5.0
 FIXED = ("paths", "locks", "control", "vms", "store")
 """Tables of the settings that are read only at start."""
-PRIORITY = 1
-"""Real-time priority of the loop: above all ordinary processes, far below corosync (99)."""
 
 
 def run(path: str | None = None, watchdog: Device | None = None) -> int:
@@ -211,13 +209,13 @@ async def _remind(node: Node) -> None:
 
 def _go_before_others(log: Log) -> None:
     """Give the loop's thread real-time priority, like corosync: when VMs keep every processor busy, heartbeats, watchdog feeds
-    and takeovers must not be late. Threads and programs that it starts have ordinary priority."""
+    and takeovers must not be late."""
     # All objects so far live as long as the daemon. Freeze them: the garbage collector then skips them in a takeover.
     gc.collect()
     gc.freeze()
     sys.setswitchinterval(SWITCH_S)
     try:
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
+        realtime.enter()
     except OSError as error:
         log.say("no-real-time-priority", why=error.strerror or error)
 

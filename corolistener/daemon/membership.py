@@ -8,8 +8,6 @@ node from releasing its resources when its lease ends.
 
 import asyncio
 import contextlib
-import queue
-import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
@@ -21,10 +19,11 @@ from corolistener.core.protocol.corosync_actions import StartCorosync, StopCoros
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.messages import Message
 from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
-from corolistener.corosync.errors import CsError, Interrupt, NotExist, TryAgain
+from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.corosync.handle import Handle
 from corolistener.corosync.values import RingId as CorosyncRing
 from corolistener.daemon.notes import Log
+from corolistener.daemon.sender import Sender
 from corolistener.effects import units
 from corolistener.effects.detached import detached
 from corolistener.effects.names import unresolved
@@ -38,7 +37,6 @@ ASK_S = 1.0
 AGAIN_S = 0.01
 RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
 RENUMBERED_S = 1.0
-MOST_UNSENT = 256
 EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
 TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
 
@@ -57,52 +55,12 @@ class Timers(NamedTuple):
     device: int
 
 
-class _Sender(threading.Thread):
-    """Multicasts messages in order, and retries while corosync is busy. If corosync or this program fails, this thread calls
-    `failed` once and ends. Messages that are queued after that are never sent."""
-
-    def __init__(self, mcast: Callable[[bytes], None], failed: Callable[[Exception], None]) -> None:
-        super().__init__(name="corosync-sender", daemon=True)
-        self._mcast, self._failed = mcast, failed
-        self._unsent: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        self._over = threading.Event()
-
-    def put(self, data: bytes) -> bool:
-        if self._unsent.qsize() >= MOST_UNSENT:
-            return False
-        self._unsent.put(data)
-        return True
-
-    def run(self) -> None:
-        try:
-            while (data := self._unsent.get()) is not None and self._sent(data):
-                pass
-        except Exception as error:  # noqa: BLE001 - every error that ends the sender must be reported
-            self._failed(error)
-
-    def _sent(self, data: bytes) -> bool:
-        while not self._over.is_set():
-            try:
-                self._mcast(data)
-            except (TryAgain, Interrupt):
-                time.sleep(AGAIN_S)
-            else:
-                return True
-        return False
-
-    def stop(self) -> None:
-        """Stop the thread. Returns when no call to corosync is in flight."""
-        self._over.set()
-        self._unsent.put(None)
-        self.join()
-
-
 class _Handles:
     """One connection to corosync: all handles and the sender. Its methods may block, so the loop's thread never calls them."""
 
     def __init__(self, failed: Callable[[Exception], None]) -> None:
         self._open: list[Handle] = []
-        self.sender: _Sender | None = None
+        self.sender: Sender | None = None
         try:
             self.map = self._own(cmap.Cmap())
             self.votes = self._own(votequorum.VoteQuorum())
@@ -120,7 +78,7 @@ class _Handles:
         except BaseException:
             self.close()
             raise
-        self.sender = _Sender(self.group.mcast, failed)
+        self.sender = Sender(self.group.mcast, failed, urgent=True)  # it sends the heartbeats
         self.sender.start()
 
     def _own(self, handle: Any) -> Any:

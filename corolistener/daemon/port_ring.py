@@ -14,8 +14,8 @@ from typing import NamedTuple
 from corolistener.core.status.outlook import Outlook
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
-from corolistener.daemon.membership import _Sender
 from corolistener.daemon.port_table import Outcome, PortTable
+from corolistener.daemon.sender import Sender
 from corolistener.daemon.turns import Turns
 from corolistener.effects.detached import detached
 from corolistener.errors import RequestRefused
@@ -61,7 +61,7 @@ class PortRing:
         self.table, self.turns = PortTable(me), Turns(SHARE)
         self.on_outcome: list[Callable[[Outcome], None]] = []
         self._handle: cpg.Cpg | None = None
-        self._sender: _Sender | None = None
+        self._sender: Sender | None = None
         self._wanted, self._lost = asyncio.Event(), asyncio.Event()
         self._unsent: deque[Entry] = deque()
         self._in_flight: deque[list[Entry]] = deque()
@@ -120,7 +120,7 @@ class PortRing:
             with contextlib.suppress(RuntimeError):  # the loop is closed already
                 loop.call_soon_threadsafe(lost.set)
 
-        sender = _Sender(handle.mcast, failed)
+        sender = Sender(handle.mcast, failed)
         sender.start()
         with contextlib.suppress(OSError):  # at a lower priority, the sender could be preempted while it holds the GIL
             os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
@@ -174,7 +174,7 @@ class PortRing:
             taken.append(self._unsent.popleft())
         return taken
 
-    def _multicast(self, sender: _Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
+    def _multicast(self, sender: Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
         sent = [Entry(self._ports)]
         items: list[Item] = []
         for entry in entries:

@@ -16,7 +16,8 @@ from daemon.chronicled import Chronicled
 from lab.node import daemon_argv
 
 from bench.figures import Figure
-from corolistener.daemon.main import PRIORITY, SWITCH_S
+from corolistener.daemon import realtime
+from corolistener.daemon.main import SWITCH_S
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.reader import Reader, Wanted
 from corolistener.effects.store.record import Limits, Moment, Place, Record
@@ -100,7 +101,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
     normal = sys.getswitchinterval()
     sys.setswitchinterval(SWITCH_S)
     with contextlib.suppress(PermissionError):
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
+        realtime.enter()
     try:
         begin = asyncio.run(feed())
     finally:

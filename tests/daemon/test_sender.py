@@ -3,7 +3,7 @@
 import threading
 
 from corolistener.corosync.errors import TryAgain
-from corolistener.daemon.membership import _Sender
+from corolistener.daemon.sender import Sender
 
 
 def test_an_error_of_corosync_is_told_once() -> None:
@@ -17,7 +17,7 @@ def test_an_error_of_corosync_is_told_once() -> None:
         told.append(error)
         over.set()
 
-    sender = _Sender(mcast, failed)
+    sender = Sender(mcast, failed)
     sender.start()
     sender.put(b"one")
     assert over.wait(30)
@@ -39,7 +39,7 @@ def test_what_corosync_does_not_take_now_is_sent_again_in_order() -> None:
         if data == b"two":
             over.set()
 
-    sender = _Sender(mcast, lambda error: sent.append(repr(error).encode()))
+    sender = Sender(mcast, lambda error: sent.append(repr(error).encode()))
     sender.start()
     sender.put(b"one")
     sender.put(b"two")

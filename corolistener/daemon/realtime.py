@@ -1,0 +1,11 @@
+"""Real-time priority for the threads on which the lease depends."""
+
+import os
+
+PRIORITY = 1
+"""Above all ordinary processes, far below corosync (99)."""
+
+
+def enter() -> None:
+    """Give this thread real-time priority. Threads and programs that it starts have ordinary priority. Raises OSError."""
+    os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))

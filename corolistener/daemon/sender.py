@@ -1,0 +1,56 @@
+"""Sends to a CPG group from a thread, because a call to corosync may block."""
+
+import contextlib
+import queue
+import threading
+import time
+from collections.abc import Callable
+
+from corolistener.corosync.errors import Interrupt, TryAgain
+from corolistener.daemon import realtime
+
+AGAIN_S = 0.01
+MOST_UNSENT = 256
+
+
+class Sender(threading.Thread):
+    """Multicasts messages in order, and retries while corosync is busy. If corosync or this program fails, this thread calls
+    `failed` once and ends. Messages that are queued after that are never sent. `urgent`: run at real-time priority."""
+
+    def __init__(self, mcast: Callable[[bytes], None], failed: Callable[[Exception], None], urgent: bool = False) -> None:
+        super().__init__(name="corosync-sender", daemon=True)
+        self._mcast, self._failed, self._urgent = mcast, failed, urgent
+        self._unsent: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        self._over = threading.Event()
+
+    def put(self, data: bytes) -> bool:
+        if self._unsent.qsize() >= MOST_UNSENT:
+            return False
+        self._unsent.put(data)
+        return True
+
+    def run(self) -> None:
+        if self._urgent:
+            with contextlib.suppress(OSError):  # the loop logs the same error
+                realtime.enter()
+        try:
+            while (data := self._unsent.get()) is not None and self._sent(data):
+                pass
+        except Exception as error:  # noqa: BLE001 - every error that ends the sender must be reported
+            self._failed(error)
+
+    def _sent(self, data: bytes) -> bool:
+        while not self._over.is_set():
+            try:
+                self._mcast(data)
+            except (TryAgain, Interrupt):
+                time.sleep(AGAIN_S)
+            else:
+                return True
+        return False
+
+    def stop(self) -> None:
+        """Stop the thread. Returns when no call to corosync is in flight."""
+        self._over.set()
+        self._unsent.put(None)
+        self.join()
