@@ -32,7 +32,8 @@ class History:
     """Records the events of this daemon. They are queued in memory until `start` is called."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
-        place, limits = settings.events(), Limits(settings.store.retention_days, settings.store.retention_events)
+        place, store = settings.events(), settings.store
+        limits = Limits(store.retention_days, store.retention_events, store.retention_mib)
         intake, boot = Path(settings.paths.run, INTAKE), boot_id()
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)

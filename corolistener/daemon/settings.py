@@ -202,6 +202,7 @@ class Store:
     url: Annotated[str | None, kinds.STORE] = None
     retention_days: Annotated[int, kinds.whole(1, 36_500, "days")] = 90
     retention_events: Annotated[int, kinds.whole(1000, 1_000_000_000, "events")] = 300_000
+    retention_mib: Annotated[int, kinds.whole(16, 1_000_000, "MiB")] = 1024
 
 
 TABLES: dict[str, type[Any]] = {

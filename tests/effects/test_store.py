@@ -131,6 +131,17 @@ def test_filters_and_pages(place: str) -> None:
         assert [each["number"] for each in reader.arrived(Wanted(codes=("role",)), first[1]["id"])] == [4]
 
 
+def test_the_file_stops_growing_at_its_size_limit(tmp_path: Path) -> None:
+    path = tmp_path / "store.db"
+    with contextlib.closing(Database(str(path), LIMITS._replace(mib=4))) as database:
+        for first in range(0, 10_000, 100):
+            database.add([row(number, fields={"why": "x" * 1000}) for number in range(first, first + 100)])
+    assert 4 << 20 < path.stat().st_size < 5 << 20
+    kept = numbers(str(path))
+    assert kept == list(range(kept[0], 10_000))
+    assert len(kept) > 1000
+
+
 def test_what_is_too_old_or_too_much_is_deleted(place: str) -> None:
     now = datetime.now(UTC)
     database = Database(place, Limits(2, 3000))

@@ -22,6 +22,7 @@ DELETE_OLD = f"""
 DELETE FROM event WHERE id <= (SELECT max(id) FROM (SELECT id FROM event ORDER BY id LIMIT {TRIM}) AS oldest)
 AND (time < :old OR id <= (SELECT max(id) FROM event) - :most)
 """
+USED_BYTES = "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 
 
 class Database:
@@ -41,6 +42,8 @@ class Database:
             if not self._spool:
                 periods.follow(run, rows)
             run(f"{inserting('event', rows[0])} ON CONFLICT (process, number) DO NOTHING", *texts)
+            if isinstance(self._connection, SqliteFile) and run(USED_BYTES).fetchone()[0] > self._limits.mib << 20:
+                limits["most"] = len(rows)
             if deleted := run(DELETE_OLD, limits).rowcount:
                 periods.trim(run)
             return int(deleted)

@@ -62,10 +62,11 @@ class Place(NamedTuple):
 
 class Limits(NamedTuple):
     """Retention limits: the maximum age of an event in `days`, and the maximum number of `events`. The oldest events are
-    deleted first."""
+    deleted first. `mib`: the maximum size of an SQLite file."""
 
     days: int
     events: int
+    mib: int = 1024
 
 
 def epoch_of(text: str) -> tuple[int, ...]:
