@@ -188,7 +188,10 @@ def join_token(args: argparse.Namespace) -> str:
         return _token_in(Path(args.token_file))
     if args.token != "-":
         return str(args.token)
-    text = getpass.getpass("join token: ") if sys.stdin.isatty() else sys.stdin.readline(TOKEN_MOST)
+    try:
+        text = getpass.getpass("join token: ") if sys.stdin.isatty() else sys.stdin.readline(TOKEN_MOST)
+    except EOFError:  # Ctrl-D
+        text = ""
     if not text.strip():
         raise RequestRefused("bad-request", "there is no token on standard input")
     return text.strip()

@@ -152,7 +152,16 @@ def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
     if args.dry_run or args.yes or not terminal():
         return not args.dry_run
-    return input("Go on? [Y/n] ").strip().lower() in ("", "y", "yes")
+    return prompt("Go on? [Y/n] ").lower() in ("", "y", "yes")
+
+
+def prompt(question: str) -> str:
+    """Return the user's answer. Raises RequestRefused if the user types Ctrl-D."""
+    try:
+        return input(question).strip()
+    except EOFError:
+        print()
+        raise RequestRefused("cancelled", "cancelled; nothing was changed") from None
 
 
 def terminal() -> bool:

@@ -111,7 +111,7 @@ def _wanted(args: argparse.Namespace) -> Wanted:
     def answer(name: str, question: str, usual: str) -> str:
         given = getattr(args, name)
         if given is None and asks:
-            given = input(f"{question} [{usual}]: ").strip()
+            given = founding.prompt(f"{question} [{usual}]: ")
         return str(given or usual)
 
     cluster = answer("name", "Name of the cluster", CLUSTER)

@@ -1,13 +1,16 @@
 """`init` and `join`: from fresh machines to a running cluster, with one command on each."""
 
+import os
 import re
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from corolistener.cli.waiting import EX_NOT_YET
 from lab.cluster import CLOUD_IP, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
+from lab.machine import LIMIT_S
 from lab.stories import CONF, master_is, status
 
 KEY, AUTHKEY, SETTINGS = "/etc/corolistener/key", "/etc/corosync/authkey", "/etc/corolistener/corolistener.toml"
@@ -109,3 +112,28 @@ def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
     again = n2.run([daemon_argv()[0], "init", "--yes"])
     assert "no file is changed" in again.stdout
     assert "corolistener join" in again.stdout
+
+
+def on_terminal(node: Node, keys: str, *words: str) -> tuple[int, str]:
+    """Run a command on a terminal on which these keys are typed. Return its exit status and its stderr."""
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", 0) as typing, open(terminal, "r+b", 0) as tty:
+        typing.write(keys.encode())
+        command = node.popen([daemon_argv()[0], *words], stdin=tty, stdout=tty, stderr=subprocess.PIPE)
+        said = command.communicate(timeout=LIMIT_S)[1]
+    return command.returncode, said
+
+
+def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
+    (node,) = fresh(make_cluster, 1)
+    answers, ctrl_d = f"asked\n\n\n{CLOUD_IP}/24\nweb.service\ntuned\n\n", "\x04"
+    for keys in (ctrl_d, answers + ctrl_d):
+        code, said = on_terminal(node, keys, "init")
+        assert (code, said.rpartition("corolistener: ")[2]) == (1, "cancelled; nothing was changed\n")
+    assert on_terminal(node, answers + "n\n", "init")[0] == 1
+    assert (node.corosync_conf, node.path(SETTINGS).exists()) == (DISTRIBUTIONS, False)
+
+    code, said = on_terminal(node, answers + "\n", "init", "--timeout", "0")
+    assert code == EX_NOT_YET, said
+    assert all(each in node.corosync_conf for each in ("cluster_name: asked", f"ring0_addr: {node.address}", "token: 150"))
+    assert all(each in node.path(SETTINGS).read_text() for each in (f'ip = "{CLOUD_IP}"', 'unit = "web.service"'))

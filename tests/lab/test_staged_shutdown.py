@@ -1,11 +1,13 @@
 """The staged shutdown through both doors, `corolistener leave` and `corosync-cfgtool -H`, with real voters and trackers."""
 
+import signal
 import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
+from corolistener.cli.waiting import EX_NOT_YET
 from corolistener.client import Client, connect
 from corolistener.corosync.cfg import Cfg
 from corolistener.errors import RequestRefused
@@ -14,6 +16,7 @@ from lab.conftest import raise_cluster
 from lab.machine import LIMIT_S
 from lab.probe_bindings import probes
 from lab.stories import CALM, FENCING, noted, nothing, refused, settled, status
+from lab.vm_stories import vms
 from lab.waiting import wait_for
 
 probe = pytest.fixture(probes, name="probe")
@@ -138,6 +141,38 @@ def test_force_asks_but_does_not_obey(master: Node, door: str) -> None:
         said = ends(command, ok=True)
     assert door == "cfgtool" or "overruled: backup (pid 0): busy" in said
     has_left(master)
+
+
+def test_the_commands_timeout_withdraws_the_request(master: Node) -> None:
+    master.cli("debug", "daemon", "debug")
+    with voter(master, "slow") as slow:
+        assert "not done after 3 s" in refused(master, "leave", "--timeout", "3", status=EX_NOT_YET)
+        event(slow, "SHUTDOWN_CANCELLED")
+    wait_for(lambda: "SHUTDOWN_CANCELLED" in "".join(noted(master, "event-published")), "the debug log has the event")
+    assert status(master)["acting"]
+
+
+def test_sigterm_during_the_vote_ends_only_the_daemon(master: Node) -> None:
+    with voter(master, "slow") as slow:
+        command = begin(master, "leave")
+        event(slow, "TRY_SHUTDOWN")
+        master.send("daemon", signal.SIGTERM)
+        assert "Traceback" not in ends(command, ok=False)
+    assert wait_for(lambda: master.exits("daemon"), "the daemon has ended") == [0]
+    assert nothing(master)
+    assert master.quorate()
+
+
+def test_vms_veto_cfgtool_and_never_run_twice_if_it_is_forced(machine_can: None) -> None:
+    with vms() as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        ends(begin(n3, "cfgtool"), ok=False)
+        assert "managed VMs are here (web)" in wait_for(lambda: noted(n3, "shutdown-cancelled"), "the reason is logged")[0]
+        n3.harmed = True
+        begin(n3, "cfgtool", "--force").communicate(timeout=LIMIT_S)  # the node may be fenced before the command ends
+        wait_for(lambda: noted(n3, "vm-suspended", vm="web") or not n3.on, "the VM does not run without corosync")
+        made.runs_on("web", n1, n2, n3)  # corosync is started again, usually before the node is fenced
 
 
 def test_another_tracker_of_corosync_keeps_its_veto(master: Node, probe: Any) -> None:

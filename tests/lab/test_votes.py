@@ -9,7 +9,7 @@ from corolistener.client import connect_admin
 from lab.cluster import Cluster, Node, daemon_argv
 from lab.conftest import MakeCluster
 from lab.machine import LIMIT_S
-from lab.stories import FENCING, QUICK, in_force, noted, put, refused, settled, status
+from lab.stories import FENCING, QUICK, in_force, noted, nothing, put, refused, settled, status
 from lab.waiting import wait_for
 
 OLD = Path(__file__).parents[1] / "cli/cluster.conf"
@@ -82,7 +82,7 @@ def log_levels_change(loud: Node, quiet: Node) -> None:
     version = loud.config_version() + 1
     loud.cli("node", "edit", "3", "--name", "third")
     wait_for(lambda: "ChangeAsked" in "".join(noted(loud, "step")), "the core's steps are logged")
-    wait_for(lambda: loud.quorate and "[QB    ] IPC credentials" in loud.output("corosync"), "corosync logs more")
+    wait_for(lambda: loud.quorate() and "[QB    ] IPC credentials" in loud.output("corosync"), "corosync logs more")
     wait_for(lambda: f"version={version}" in quiet.cli("events", "--code", "config-committed").stdout, "the store has all")
     assert not noted(quiet, "config-committed", version=version)
 
@@ -130,3 +130,14 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     wait_for(lambda: counted(n1) == [3, 3, 2] and column(n1, "votes") == "3", "one node is the cluster")
     assert status(n1)["acting"]
     assert not noted(n1, "lease-ended") + noted(n1, "quorum-lost") + noted(n1, "config-rollback")
+
+
+def test_kill_stops_before_it_costs_the_quorum_unless_it_is_forced(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(daemons=True, settings=FENCING, **QUICK)
+    n1, n2, n3 = cluster.nodes
+    settled(cluster, n1)
+    n2.harmed = n3.harmed = True
+    assert "without node 2 there is no quorum" in refused(n1, "kill", "n3", "n2")
+    wait_for(lambda: column(n1, "type") == "MMX", "only the first node is removed")
+    assert n1.cli("kill", "n2", "--force").stdout == "n2 is removed from the ring\n"
+    wait_for(lambda: nothing(n1) and not n1.quorate(), "the last node has released everything")
