@@ -49,7 +49,7 @@ UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/syst
 
 def arguments(parser: Parser) -> None:
     """Add the argument --json."""
-    parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show, compare, pull, push or revert corosync.conf; make or rotate the shared key."""
+"""Show, compare, pull, push or revert corosync.conf; generate or rotate the shared key."""
 
 import argparse
 import base64
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
 """The name that daemons use for the pushed file in errors, because they do not know its real name."""
-TOKEN_FILE = "take the token from a file that only its owner can read"
+TOKEN_FILE = "read the token from a file that only its owner can read"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
 TEXT_MOST = 512 * 1024
@@ -31,28 +31,30 @@ TEXT_MOST = 512 * 1024
 def arguments(parser: Parser) -> None:
     """Add the subcommands of `config`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
-    show = verbs.add_parser("show", help="print the file, or a kept version of it")
+    show = verbs.add_parser("show", help="print corosync.conf, or a saved version of it")
     show.add_argument("version", metavar="VERSION", nargs="?", type=_version)
-    diff = verbs.add_parser("diff", help="what the last change was; since VERSION; or what pushing FILE would change")
+    diff = verbs.add_parser("diff", help="show the last change, all changes since VERSION, or what pushing FILE would change")
     diff.add_argument("other", metavar="FILE|VERSION", nargs="?")
-    log = verbs.add_parser("log", help="the versions that are kept on this node")
-    log.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    log = verbs.add_parser("log", help="list the versions saved on this node")
+    log.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     pull = verbs.add_parser("pull", help="fetch the newest file from the other nodes, before corosync starts")
     pull.add_argument("--from", dest="source", metavar="ADDRESS", default="", help="ask only this node")
     token = pull.add_mutually_exclusive_group()
-    token.add_argument("--token", default="", help="fetch the key as well: - asks for what `corolistener node add` printed")
+    token.add_argument("--token", default="", help="also fetch the key; - prompts for the token from `corolistener node add`")
     token.add_argument("--token-file", metavar="FILE", help=TOKEN_FILE)
-    pull.add_argument("--force", action="store_true", help="with --from: even if older, or another cluster's")
-    pull.add_argument("--settings", action="store_true", help="with --from: replace this node's settings by those of that node")
+    pull.add_argument("--force", action="store_true", help="with --from: accept a file that is older or from another cluster")
+    pull.add_argument(
+        "--settings", action="store_true", help="with --from: replace this node's settings with those of that node"
+    )
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
-    revert = verbs.add_parser("revert", help="restore a kept version on every node, under a new version number")
+    revert = verbs.add_parser("revert", help="restore a saved version on every node, under a new version number")
     revert.add_argument("version", metavar="VERSION", type=_version)
-    keygen = verbs.add_parser("keygen", help="make the key that nodes recognise each other by in `config pull`")
+    keygen = verbs.add_parser("keygen", help="generate the shared key that authenticates nodes in `config pull`")
     how = keygen.add_mutually_exclusive_group()
-    how.add_argument("--force", action="store_true", help="replace the present key, on this node only")
+    how.add_argument("--force", action="store_true", help="replace the current key, on this node only")
     how.add_argument("--rotate", action="store_true", help="give all nodes a new key and new certificates while they run")
-    how.add_argument("--tls", action="store_true", help="make this node's certificates for live migration from the present key")
+    how.add_argument("--tls", action="store_true", help="generate this node's live migration certificates from the current key")
 
 
 def _version(text: str) -> int:

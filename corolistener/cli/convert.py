@@ -1,4 +1,4 @@
-"""Print the corosync.conf and the settings that correspond to a cluster.conf of cman, and what has no counterpart.
+"""Convert a cman cluster.conf: print the equivalent corosync.conf and settings, and list what cannot be converted.
 
 It changes nothing and needs no daemon.
 """
@@ -22,7 +22,7 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("file", metavar="FILE", help="usually /etc/cluster/cluster.conf; - is standard input")
     form = parser.add_mutually_exclusive_group()
     form.add_argument("--only", choices=("corosync", "settings"), help="print one file; the notes go to standard error")
-    form.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

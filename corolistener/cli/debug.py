@@ -1,4 +1,4 @@
-"""Set how much a part of this node logs, until that part restarts."""
+"""Set the log level of a component on this node. The level applies until the component restarts."""
 
 import argparse
 
@@ -10,7 +10,7 @@ from corolistener.daemon.log_levels import LEVELS, ROOMS
 def arguments(parser: Parser) -> None:
     """Add the arguments ROOM LEVEL."""
     parser.add_argument("room", metavar="ROOM", choices=ROOMS, help="; ".join(f"{room}: {ROOMS[room]}" for room in ROOMS))
-    parser.add_argument("level", metavar="LEVEL", choices=LEVELS, help=f"{', '.join(LEVELS)}; info is usual")
+    parser.add_argument("level", metavar="LEVEL", choices=LEVELS, help=f"{', '.join(LEVELS)}; the normal level is info")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show what happened: the log entries of this node in the store, or of all nodes if they share a PostgreSQL database."""
+"""Show the event history: the stored log entries of this node, or of all nodes if they share a PostgreSQL database."""
 
 import argparse
 import json
@@ -22,23 +22,23 @@ FIRST = 10
 OVERLAP = 1000
 """Number of ids that --follow reads again, because events of several nodes can become visible out of the order of their ids."""
 FOLLOW_S = 1.0
-TIME = "a time in UTC such as 2026-01-31T17:30, or how long ago: 90s, 10m, 2h, 7d"
+TIME = "a time in UTC such as 2026-01-31T17:30, or a time before now: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 def arguments(parser: Parser) -> None:
     """[--since TIME] [--until TIME] [--vm NAME] [--node NODE] [--code CODE] [--details] [--json] [--follow | --all]"""
-    parser.add_argument("--since", metavar="TIME", type=moment, help=f"events from then on: {TIME}")
+    parser.add_argument("--since", metavar="TIME", type=moment, help=f"events since this time: {TIME}")
     parser.add_argument("--until", metavar="TIME", type=moment, help="events before this time")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events of this node or about it: id or name")
     parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
-    parser.add_argument("--details", action="store_true", help="also each action with its reason, and each change of state")
-    parser.add_argument("--json", action="store_true", help="for programs: one object per line; keys are stable")
+    parser.add_argument("--details", action="store_true", help="also show each action with its reason, and each state change")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--follow", action="store_true", help="show new events as they come, until Ctrl-C")
-    which.add_argument("--all", action="store_true", help="also ask the other nodes, and show the events of all by time")
+    which.add_argument("--follow", action="store_true", help="show new events as they occur, until Ctrl-C")
+    which.add_argument("--all", action="store_true", help="also query the other nodes, and show all events sorted by time")
 
 
 def moment(text: str) -> datetime:

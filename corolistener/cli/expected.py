@@ -1,4 +1,4 @@
-"""Set the votes that the cluster expects. A lower number takes votes from absent nodes, a higher one returns them."""
+"""Set the expected votes of the cluster. A lower number removes votes from absent nodes; a higher number restores them."""
 
 import argparse
 
@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser
 
 def arguments(parser: Parser) -> None:
     """Add the argument N."""
-    parser.add_argument("votes", metavar="N", type=votes.number, help="at least the votes that are present")
+    parser.add_argument("votes", metavar="N", type=votes.number, help="expected votes; at least the number of votes present")
 
 
 def run(args: argparse.Namespace) -> int:

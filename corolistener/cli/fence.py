@@ -16,7 +16,9 @@ def arguments(parser: Parser) -> None:
     confirm = one.add_argument(
         "--confirm", metavar="NODE", help="confirm that this node is off or runs no VM; check that first"
     )
-    test = one.add_argument("--test", metavar="NODE", help="ask this node's fence agents for its state, and do nothing to it")
+    test = one.add_argument(
+        "--test", metavar="NODE", help="query this node's power state through its fence agents; change nothing"
+    )
     waiting.arguments(parser, confirm, test)
 
 

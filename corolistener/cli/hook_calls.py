@@ -39,13 +39,13 @@ def called(settings: Settings) -> dict[str, Hook]:
 
 def arguments(verbs: Any) -> None:
     """Add the subcommands `list` and `run` to `hooks`."""
-    listed = verbs.add_parser("list", help="the hooks of the manager, and whether they can be run")
-    listed.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    listed = verbs.add_parser("list", help="list the manager's hooks and whether they can be run")
+    listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     listed.set_defaults(perform=_list)
     run = verbs.add_parser("run", help="call a hook as the daemon would")
     names = list(called(Settings()))
     run.add_argument("name", metavar="NAME", choices=names, help=", ".join(names))
-    run.add_argument("call", metavar="VERB", nargs="?", help="see `hooks list`; the first one there if left out")
+    run.add_argument("call", metavar="VERB", nargs="?", help="a verb from `hooks list` (default: the first verb listed)")
     run.add_argument("--dry-run", action="store_true", help="only print the command, its variables and its input")
     run.set_defaults(perform=_run)
 

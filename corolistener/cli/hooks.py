@@ -1,4 +1,4 @@
-"""List and try the hooks, and install libvirt's, which prevents the start of managed VMs on nodes where they are not placed.
+"""List and test the hooks, or install the libvirt hook, which prevents managed VMs from starting on the wrong node.
 
 If VMmanager is installed, `install` also puts this program where VMmanager's scripts call it.
 """
@@ -29,11 +29,13 @@ def arguments(parser: Parser) -> None:
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     hook_calls.arguments(verbs)
     for action, text in (
-        ("install", "put libvirt's hook in its place, or the newest version of it"),
-        ("status", "whether it is there"),
+        ("install", "install or update the libvirt hook"),
+        ("status", "show whether the libvirt hook is installed"),
     ):
         verb = verbs.add_parser(action, help=text)
-        verb.add_argument("--directory", metavar="DIR", default=DIRECTORY, help=f"libvirt's hooks, instead of {DIRECTORY}")
+        verb.add_argument(
+            "--directory", metavar="DIR", default=DIRECTORY, help=f"libvirt hook directory (default: {DIRECTORY})"
+        )
     manager.arguments(verbs)
 
 

@@ -1,4 +1,4 @@
-"""Take over the corosync cluster that runs here without corolistener, and show how its other nodes follow.
+"""Set up corolistener on the existing corosync cluster of this machine, and show how to set up the other nodes.
 
 corosync goes on running. When corolistener runs on all nodes, corosync.conf is corrected on all of them in one transaction.
 """

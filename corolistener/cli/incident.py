@@ -1,4 +1,4 @@
-"""Show a failure as all nodes saw it: from the last sign of life until the last VM runs again, and what it cost each VM.
+"""Show a failure as all nodes saw it, from the last sign of life until the affected VMs run again, with their downtime.
 
 The other nodes are asked for their events, so the answer is the same on every node."""
 
@@ -35,9 +35,11 @@ def arguments(parser: Parser) -> None:
     actions = parser.add_subparsers(dest="action", metavar="last|list|show", required=True)
     actions.add_parser("last", help="show the newest incident")
     actions.add_parser("list", help="list the incidents, oldest first")
-    actions.add_parser("show", help="show one incident").add_argument("id", metavar="ID", type=_id, help="as `list` shows it")
+    actions.add_parser("show", help="show one incident").add_argument(
+        "id", metavar="ID", type=_id, help="incident id from `list`"
+    )
     for each in actions.choices.values():
-        each.add_argument("--json", action="store_true", help="for programs; keys are stable")
+        each.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def _id(text: str) -> str:

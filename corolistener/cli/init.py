@@ -32,18 +32,16 @@ CLUSTER = "VMmanager"
 
 def arguments(parser: Parser) -> None:
     """Add one option for each question, and --dry-run, --yes and --timeout."""
-    parser.add_argument("--name", help=f"the cluster's name; {CLUSTER} if left out")
+    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER})")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
-    parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the address that follows the master, or none")
-    parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP; vmbr0 if left out")
+    parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
+    parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP (default: vmbr0)")
     service = parser.add_mutually_exclusive_group()
     service.add_argument("--unit", help="the systemd unit of the service that runs only on the master")
-    service.add_argument("--hook", metavar="PROGRAM", help="a program that controls this service; VMmanager's if left out")
-    parser.add_argument(
-        "--timers", choices=tuple(TIMERS), help="tuned: a lost node is noticed in 0.3 s, not in 2 s; see README"
-    )
-    parser.add_argument("--vms", metavar="URI", help="manage the VMs of this hypervisor, as qemu:///system, or none")
-    parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node reaches")
+    service.add_argument("--hook", metavar="PROGRAM", help="a program that controls the service (default: the VMmanager hook)")
+    parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.3 s instead of 2 s; see README")
+    parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
+    parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
     founding.arguments(parser)
 
 

@@ -1,4 +1,4 @@
-"""Make this machine a node of the cluster to which ADDRESS belongs. `corolistener init` and `node add` print the token."""
+"""Add this machine to the cluster that ADDRESS belongs to. Needs a token from `corolistener init` or `node add`."""
 
 import argparse
 import socket
@@ -25,9 +25,9 @@ LISTED = "the member may have added this machine to the nodelist: `corolistener 
 
 def arguments(parser: Parser) -> None:
     """Add the arguments ADDRESS, --token-file, --address, --dry-run, --yes and --timeout."""
-    parser.add_argument("source", metavar="ADDRESS", help="a ring address of a node that runs")
+    parser.add_argument("source", metavar="ADDRESS", help="a ring address of a running cluster node")
     parser.add_argument(
-        "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; otherwise it is asked for, or read from stdin"
+        "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; default: prompt for it, or read it from stdin"
     )
     parser.add_argument("--address", metavar="A,...", default="", help="this node's ring addresses, one for each link")
     founding.arguments(parser)

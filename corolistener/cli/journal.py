@@ -1,4 +1,4 @@
-"""Save the journal of this node's daemon, or list the saved ones. A journal has the last steps of the decision, and
+"""Save the journal of this node's daemon, or list the saved journals. A journal contains the most recent events and decisions;
 `corolistener replay FILE` shows them."""
 
 import argparse
@@ -22,7 +22,7 @@ def arguments(parser: Parser) -> None:
     actions = parser.add_subparsers(dest="action", metavar="save|list", required=True)
     redaction(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
     listing = actions.add_parser("list", help="list the saved journals, oldest first")
-    listing.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    listing.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -17,7 +17,7 @@ print JSON with
 This page lists all keys.
 Keys keep their names and meanings between versions. Newer versions may add keys, and values to the lists of codes.
 .PP
-The daemon gives the same objects to programs that ask it through its socket:
+The daemon returns the same objects to programs that query it through its socket:
 .B status
 (without
 .BR vms ),
@@ -38,7 +38,7 @@ is the key
 .B b
 of each object in the array
 .BR a .
-After each key follows its type. Types such as
+Each key is followed by its type. Types such as
 .I vm
 are described under OBJECTS.
 A

@@ -1,4 +1,4 @@
-"""End corosync on other nodes at once. The cluster treats them as lost, and fences them if they may run VMs."""
+"""Terminate corosync on other nodes immediately. The cluster treats them as lost, and fences them if they may run VMs."""
 
 import argparse
 
@@ -9,8 +9,8 @@ from corolistener.cli.verbs import Parser
 def arguments(parser: Parser) -> None:
     """Add the arguments NODE..., --reason, --force."""
     parser.add_argument("nodes", metavar="NODE", nargs="+", help="id or name")
-    parser.add_argument("--reason", metavar="TEXT", help="for the log of corosync on that node")
-    parser.add_argument("--force", action="store_true", help="also if the other nodes lose their quorum")
+    parser.add_argument("--reason", metavar="TEXT", help="reason to write to the corosync log on that node")
+    parser.add_argument("--force", action="store_true", help="proceed even if the remaining nodes would lose quorum")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -25,15 +25,23 @@ from corolistener.ids import NodeId
 
 def arguments(parser: Parser) -> None:
     """Add the options --remove, --forget, --force, --wait, --no-wait, --dry-run, --yes and --timeout."""
-    remove = parser.add_argument("--remove", action="store_true", help="remove it from the nodelist, and do not start it again")
+    remove = parser.add_argument(
+        "--remove", action="store_true", help="remove this node from the nodelist, and do not start it again"
+    )
     parser.add_argument(
         "--forget",
         action="store_true",
-        help="with --remove: also put the cluster's files aside, so that it can join another one",
+        help="with --remove: also rename the cluster's files, so that this node can join another cluster",
     )
-    parser.add_argument("--force", action="store_true", help="also if a program votes no, or the others lose their quorum")
-    wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until corosync has ended (usual)")
-    at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return when the vote has passed")
+    parser.add_argument(
+        "--force", action="store_true", help="leave even if a program votes no or the other nodes would lose quorum"
+    )
+    wait = parser.add_argument(
+        "--wait", action="store_true", default=True, help="wait until corosync has stopped (the default)"
+    )
+    at_once = parser.add_argument(
+        "--no-wait", dest="wait", action="store_false", help="return as soon as local programs have agreed"
+    )
     exclude(parser, at_once, wait, remove)
     founding.arguments(parser)
 

@@ -1,4 +1,4 @@
-"""Release the cloud IP, lock files and service of a daemon that has ended for good. systemd runs this when a daemon ends."""
+"""Release the cloud IP, lock files and service of a permanently stopped daemon. systemd runs this when the daemon exits."""
 
 import argparse
 
@@ -8,7 +8,7 @@ from corolistener.cli.verbs import Parser
 def arguments(parser: Parser) -> None:
     """Add the argument [--after-stop]."""
     parser.add_argument(
-        "--after-stop", action="store_true", help="only if no next process will take it over: for ExecStopPost="
+        "--after-stop", action="store_true", help="for ExecStopPost=: do nothing if a new daemon process will take over"
     )
 
 

@@ -1,4 +1,4 @@
-"""Put a node into maintenance: it gets no new VMs, but keeps its present ones (drain moves them off). Or end maintenance."""
+"""Turn maintenance on or off. A node in maintenance gets no new VMs, but keeps its current VMs (`drain` moves them off)."""
 
 import argparse
 

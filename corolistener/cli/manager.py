@@ -36,7 +36,7 @@ def arguments(verbs: Any) -> None:
     changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
     changed.add_argument("change", choices=("add", "edit", "remove"))
     changed.add_argument("id", metavar="ID", type=int, help="the node's id, in the manager and in corosync.conf")
-    text = f"{', '.join(VALUES)}; without any, mgrctl is asked"
+    text = f"{', '.join(VALUES)}; by default the values are read from mgrctl"
     changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
     changed.set_defaults(perform=partial(_as_hook, _node_changed))
     relocate = verbs.add_parser("relocate", help="for the daemon: start lost VMs on the manager's nodes with the fewest VMs")

@@ -18,12 +18,12 @@ LISTED = ("id", "name", "address", "priority", "replication")
 def arguments(parser: Parser) -> None:
     """Add the subcommands of `node`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
-    listed = verbs.add_parser("list", help="the nodes, their memory, and whether they get VMs")
-    listed.add_argument("--json", action="store_true", help="for programs; keys are stable")
-    add = verbs.add_parser("add", help="new nodes, in one change; prints the command with which they join")
+    listed = verbs.add_parser("list", help="list the nodes, their memory, and whether they accept VMs")
+    listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    add = verbs.add_parser("add", help="add nodes in one transaction, and print the join command for them")
     words = "the ring address of each node; with several links A,B: one address for each link"
     add.add_argument("addresses", metavar="ADDRESS", nargs="+", type=_addresses, help=words)
-    add.add_argument("--id", type=_id, help="the nodeid of a single node; the lowest free one from 2 if left out")
+    add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
     _facts(add)
     edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
@@ -34,8 +34,8 @@ def arguments(parser: Parser) -> None:
 
 def _facts(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name")
-    parser.add_argument("--priority", type=_priority, metavar="N", help="the highest member is master")
-    parser.add_argument("--replication", choices=("on", "off"), help="whether it has a database replica")
+    parser.add_argument("--priority", type=_priority, metavar="N", help="the member with the highest priority is master")
+    parser.add_argument("--replication", choices=("on", "off"), help="whether the node has a database replica")
 
 
 def _addresses(text: str) -> str:

@@ -1,4 +1,4 @@
-"""List the nodes as cman_tool did. Sts: M member, J joining, d disallowed, X not a member. Inc: the ring in which it joined."""
+"""List nodes in cman_tool format. Sts: M member, J joining, d disallowed, X not a member. Inc: ring number at join time."""
 
 import argparse
 import json
@@ -28,8 +28,10 @@ def arguments(parser: Parser) -> None:
     """Add the arguments -a, -F, --json."""
     form = parser.add_mutually_exclusive_group()
     parser.add_argument("-a", "--addresses", action="store_true", help="also show the addresses of each node")
-    form.add_argument("-F", "--fields", type=_fields, metavar="FIELD,...", help=f"only these, for scripts: {','.join(FIELDS)}")
-    form.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    form.add_argument(
+        "-F", "--fields", type=_fields, metavar="FIELD,...", help=f"print only these fields, for scripts: {','.join(FIELDS)}"
+    )
+    form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def _fields(text: str) -> list[str]:

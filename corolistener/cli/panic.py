@@ -8,7 +8,9 @@ from corolistener.cli.verbs import Parser
 
 def arguments(parser: Parser) -> None:
     """Add the argument --reason."""
-    parser.add_argument("--reason", metavar="TEXT", required=True, help="one line; it heads every output on every node")
+    parser.add_argument(
+        "--reason", metavar="TEXT", required=True, help="one line, shown at the top of all command output on every node"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show where the VMs of nodes would go if these nodes were lost now. Changes nothing, and uses the real placement code."""
+"""Show where VMs would restart if the given nodes failed now. Uses the real placement code, but changes nothing."""
 
 import argparse
 import json
@@ -10,7 +10,7 @@ from corolistener.cli.verbs import Parser, some_nodes
 def arguments(parser: Parser) -> None:
     """Add the argument --lose."""
     parser.add_argument("--lose", metavar="NODE,...", required=True, type=some_nodes, help="ids or names of nodes")
-    parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

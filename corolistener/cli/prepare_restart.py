@@ -1,4 +1,4 @@
-"""Prepare a restart of the daemon: the cloud IP, the service and the lock files stay for the next process."""
+"""Prepare a restart of the daemon: the cloud IP, the service and the lock files are kept for the new process."""
 
 import argparse
 

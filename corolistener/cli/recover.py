@@ -1,4 +1,4 @@
-"""End a panic, so that the cluster makes decisions about VMs again. Or open a ledger that waits for witnesses."""
+"""Leave panic mode, so that the cluster manages VMs again. Or force the ledger open if it is waiting for absent nodes."""
 
 import argparse
 
@@ -11,7 +11,7 @@ def arguments(parser: Parser) -> None:
     parser.add_argument(
         "--ledger",
         action="store_true",
-        help="open the ledger with what the members here remember, though nodes that know more may be away",
+        help="open the ledger with the data of the current members, even though absent nodes may have newer data",
     )
 
 

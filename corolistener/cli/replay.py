@@ -22,9 +22,9 @@ SHA_SHOWN = 8
 
 def arguments(parser: Parser) -> None:
     """Add the arguments FILE [--redact|--no-redact] [--json]."""
-    parser.add_argument("file", metavar="FILE", help="the journal, as corolistener saved it")
+    parser.add_argument("file", metavar="FILE", help="a journal file saved by corolistener")
     redaction(parser)
-    parser.add_argument("--json", action="store_true", help="for programs: one object per step; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per step; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -9,7 +9,7 @@ from corolistener.cli.verbs import Parser
 
 def arguments(parser: Parser) -> None:
     """Add the argument --json."""
-    parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Simulate a cluster in virtual time, and show what its nodes log and do. The run follows a story, or a random seed.
+"""Simulate a cluster in virtual time, and show what its nodes log and do. The run follows a scenario file or a random seed.
 
 The engine and the decisions are those of the daemon. corosync, disks and programs are simulated, so this needs neither root nor
 corosync, and changes nothing on this machine. Exit status 1: an expectation of the story or a safety rule of the program does
@@ -51,18 +51,22 @@ WORDS = {
 
 def arguments(parser: Parser) -> None:
     """Add the arguments FILE, or --seed N [--nodes N] [--vms N] [--hours H]; [--redact|--no-redact] [--json]."""
-    file = parser.add_argument("file", metavar="FILE", nargs="?", help="a story: its reason, commands, and expected output")
+    file = parser.add_argument(
+        "file", metavar="FILE", nargs="?", help="scenario file: description, commands and expected output"
+    )
     parser.add_argument("--seed", type=_whole, metavar="N", help="generate a random cluster and its faults from this number")
     nodes = parser.add_argument(
         "--nodes", type=_nodes, metavar="N", help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}"
     )
-    vms = parser.add_argument("--vms", type=_vms, metavar="N", help=f"with --seed: most VMs, 1 to {VMS_MOST}; else none")
+    vms = parser.add_argument(
+        "--vms", type=_vms, metavar="N", help=f"with --seed: maximum number of VMs, 1 to {VMS_MOST} (default: no VMs)"
+    )
     hours = parser.add_argument(
         "--hours", type=_hours, metavar="H", help="with --seed: how long the faults last; one minute by default"
     )
     exclude(parser, file, nodes, vms, hours)
     redaction(parser)
-    parser.add_argument("--json", action="store_true", help="for programs: one object per line; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show what this node's daemon knows and does."""
+"""Show the status of this node's daemon."""
 
 import argparse
 import contextlib
@@ -16,7 +16,7 @@ LABEL = 14
 
 def arguments(parser: Parser) -> None:
     """Add the argument --json."""
-    parser.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

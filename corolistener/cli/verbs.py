@@ -26,39 +26,39 @@ from corolistener.errors import ConfigError, CorolistenerError
 
 VERBS = {
     "init": "make this machine the first node of a new cluster",
-    "join": "make this machine a node of the cluster to which ADDRESS belongs",
-    "import": "take over the corosync cluster that runs here without corolistener",
+    "join": "add this machine to the cluster that ADDRESS belongs to",
+    "import": "set up corolistener on an existing corosync cluster",
     "leave": "take this node out of the cluster: its VMs are moved off first",
-    "run": "be the daemon, in the foreground (what systemd starts)",
-    "status": "what this node's daemon knows and does",
-    "events": "show what happened, from the store of events; --follow: new ones as they come",
-    "incident": "show a failure as all nodes saw it, and what it cost: last, list, show ID",
-    "why": "explain why a node is master, or why a VM or a node is treated as it is",
-    "check": "look for mistakes: settings, corosync.conf, this machine, the other nodes",
-    "config": "show, compare, pull, push or revert corosync.conf; make the shared key",
+    "run": "run the daemon in the foreground (used by systemd)",
+    "status": "show the status of this node's daemon",
+    "events": "show the event history; --follow: show new events as they occur",
+    "incident": "show the timeline and VM downtime of a failure: last, list, show ID",
+    "why": "explain the choice of master, the placement of a VM, or the state of a node",
+    "check": "check the settings, corosync.conf, this machine and the other nodes for problems",
+    "config": "show, compare, pull, push or revert corosync.conf; generate the shared key",
     "node": "list, add, edit or remove nodes of the cluster",
-    "vm": "list, show, start, stop, migrate, relocate VMs; set what is wanted of one",
-    "drain": "move every VM off a node, live, and keep it in maintenance",
-    "maintenance": "give a node no VMs (on), or as any other again (off)",
-    "plan": "show where the VMs of nodes would go if these were lost: --lose NODE,...",
-    "fence": "switch a lost node off, ask its fence agents, or say that it runs nothing",
-    "hooks": "the hooks of the manager, its database and libvirt: list, run, install, status",
-    "panic": "stop every decision about VMs, in the whole cluster: --reason TEXT",
-    "recover": "end a panic",
+    "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
+    "drain": "live-migrate all VMs off a node and put the node into maintenance",
+    "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
+    "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
+    "fence": "power off a lost node, test its fence agents, or confirm that it runs no VMs",
+    "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
+    "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
+    "recover": "leave panic mode and resume managing VMs",
     "nodes": "list the nodes with their state and the time when they joined",
     "services": "list the programs that are connected to this node's daemon",
     "wait": "wait until this node is a member; -q: until the cluster has a quorum",
-    "expected": "set the expected votes: take votes from absent nodes, or return them",
+    "expected": "set the expected votes: take votes from absent nodes, or restore them",
     "votes": "set the votes of a node",
-    "kill": "end corosync on other nodes at once",
-    "version": "show versions; -r: put this node's edited corosync.conf into force",
+    "kill": "terminate corosync on other nodes immediately",
+    "version": "show versions; -r: apply this node's edited corosync.conf to all nodes",
     "debug": "set a log level while the daemon runs",
-    "convert": "print corosync.conf and settings for a cluster.conf of cman",
-    "journal": "save the last steps of this node's daemon for `replay`; list the saved journals",
-    "replay": "show what the core decided, and decides again, from a saved journal",
-    "simulate": "play a story or a seed in a virtual cluster, and show what its nodes say and do",
-    "let-go": "let go of what a daemon held that has ended for good: address, locks, service",
-    "prepare-restart": "the daemon's next end is no farewell: everything stays for the next process",
+    "convert": "convert a cman cluster.conf, and print corosync.conf and the settings",
+    "journal": "save the daemon's recent events and decisions for `replay`; list saved journals",
+    "replay": "replay a saved journal and compare the decisions with the recorded ones",
+    "simulate": "run a scenario or random faults in a simulated cluster, and show logs and actions",
+    "let-go": "release the cloud IP, lock files and service after the daemon has stopped permanently",
+    "prepare-restart": "keep the cloud IP, lock files and service during the next daemon restart",
 }
 """Each verb is a module of this package (see `module_of`) with the functions arguments(parser) and run(args) -> exit status."""
 EX_USAGE, EX_CONFIG = 2, 78
@@ -73,7 +73,9 @@ class Parser(argparse.ArgumentParser):
 
     def __init__(self, prog: str, **options: Any) -> None:
         super().__init__(prog=prog, allow_abbrev=False, **options)
-        self.add_argument(CONFIG, metavar="FILE", default=argparse.SUPPRESS, help=f"settings, instead of {PATH}")
+        self.add_argument(
+            CONFIG, metavar="FILE", default=argparse.SUPPRESS, help=f"read the settings from FILE instead of {PATH}"
+        )
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Do the same as ArgumentParser, but keep the words for `error`."""
@@ -137,7 +139,7 @@ def some_nodes(text: str) -> list[str]:
 
 def redaction(parser: Parser) -> None:
     """Add the options --redact, which is the default, and --no-redact."""
-    text = "leave out passwords, tokens and definitions of VMs (the default); --no-redact shows what is there"
+    text = "hide passwords, tokens and VM definitions (the default); --no-redact includes them"
     parser.add_argument("--redact", action=argparse.BooleanOptionalAction, default=True, help=text)
 
 
@@ -255,12 +257,12 @@ def parser() -> Parser:
     own = Parser(
         PROGRAM,
         usage=f"{PROGRAM} [--config FILE] VERB ...\n       {PROGRAM} [--config FILE] -l [--json] [--watch]",
-        epilog=f"verbs (each knows --help):\n{verbs}",
+        epilog=f"verbs (each accepts --help):\n{verbs}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     own.set_defaults(config=None)
     own.add_argument("-l", "--list", action="store_true", help="list the nodes, the master and the priorities")
-    own.add_argument("--json", action="store_true", help="with -l: the same and more, for programs")
+    own.add_argument("--json", action="store_true", help="with -l: print JSON, with additional details")
     watch.offer(own, "-l")
     own.add_argument("--version", action="version", version=f"{PROGRAM} {corolistener.__version__}")
     own.add_argument("verb", nargs="?", metavar="VERB", help=argparse.SUPPRESS)

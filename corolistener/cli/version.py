@@ -1,4 +1,4 @@
-"""Show the versions of the daemon, its protocol and corosync.conf. With -r, put this node's edited file into force."""
+"""Show the versions of the daemon, its protocol and corosync.conf. With -r, apply this node's edited file to all nodes."""
 
 import argparse
 import json
@@ -12,7 +12,7 @@ def arguments(parser: Parser) -> None:
     form = parser.add_mutually_exclusive_group()
     words = "distribute this node's corosync.conf and reload it; its config_version must be higher"
     form.add_argument("-r", "--reload", action="store_true", help=words)
-    form.add_argument("--json", action="store_true", help="for programs; keys are stable")
+    form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:

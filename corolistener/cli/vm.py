@@ -20,23 +20,23 @@ def arguments(parser: Parser) -> None:
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
     shape = listed.add_mutually_exclusive_group()
-    shape.add_argument("--json", action="store_true", help="for programs; keys are stable")
-    shape.add_argument("--names", action="store_true", help="only the names, one on each line")
-    listed.add_argument("--node", metavar="NODE", help="only those that are on this node, or go to it")
-    show = _named(verbs, "show", "all that is known of one")
-    show.add_argument("--json", action="store_true", help="for programs; keys are stable")
-    start = _named(verbs, "start", "it is to run")
-    start.add_argument("--on", metavar="NODE", help="on this node; else where it was")
+    shape.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    shape.add_argument("--names", action="store_true", help="print only the names, one per line")
+    listed.add_argument("--node", metavar="NODE", help="list only VMs that are on this node or moving to it")
+    show = _named(verbs, "show", "show all details of a VM")
+    show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    start = _named(verbs, "start", "start a VM and keep it running")
+    start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     waiting.arguments(start)
-    stop = _named(verbs, "stop", "it is shut down, and stays so")
+    stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
     stop.add_argument("--force", action="store_true", help="do not ask the guest to shut down")
     waiting.arguments(stop)
-    for action, text in (("migrate", "it goes to another node without being stopped"), ("relocate", "it is stopped here and")):
-        move = _named(verbs, action, text if action == "migrate" else f"{text} started on another node")
-        move.add_argument("--to", metavar="NODE", help="to this node; else to the one with the most memory left")
+    for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
+        move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")
+        move.add_argument("--to", metavar="NODE", help="target node (default: the node with the most free memory)")
         waiting.arguments(move)
-    _policy(_named(verbs, "set", "change what is wanted of it"))
-    _named(verbs, "forget", "the cluster knows it no more; its name is free")
+    _policy(_named(verbs, "set", "change the policy of a VM"))
+    _named(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
 
 
 def _named(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
@@ -46,12 +46,16 @@ def _named(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
 
 
 def _policy(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--priority", type=_rank, metavar="N", help="higher ones are placed first")
-    parser.add_argument("--order", type=_rank, metavar="N", help="lower ones are started first")
-    parser.add_argument("--together", type=_groups, metavar="GROUP,...", help="groups it shares a node with; '' for none")
-    parser.add_argument("--apart", type=_groups, metavar="GROUP,...", help="groups it shares no node with; '' for none")
-    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|any", help="where it may run")
-    parser.add_argument("--manage", choices=("yes", "no"), help="whether the cluster manages it")
+    parser.add_argument("--priority", type=_rank, metavar="N", help="VMs with a higher priority are placed first")
+    parser.add_argument("--order", type=_rank, metavar="N", help="VMs with a lower order are started first")
+    parser.add_argument(
+        "--together", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on the same node; '' for none"
+    )
+    parser.add_argument(
+        "--apart", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on different nodes; '' for none"
+    )
+    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|any", help="nodes on which the VM may run")
+    parser.add_argument("--manage", choices=("yes", "no"), help="whether the cluster manages the VM")
 
 
 def _rank(text: str) -> int:

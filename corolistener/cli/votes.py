@@ -1,4 +1,4 @@
-"""Set the votes of a node, in corosync.conf of all members. The expected votes follow."""
+"""Set the votes of a node in corosync.conf on all members. The expected votes are adjusted to match."""
 
 import argparse
 from typing import Any
@@ -9,8 +9,8 @@ from corolistener.cli.verbs import Parser, complain
 
 def arguments(parser: Parser) -> None:
     """Add the arguments N, --node."""
-    parser.add_argument("votes", metavar="N", type=number, help="0: the node does not count for the quorum")
-    parser.add_argument("--node", metavar="NODE", help="id or name; this node if left out")
+    parser.add_argument("votes", metavar="N", type=number, help="number of votes; with 0 the node does not count toward quorum")
+    parser.add_argument("--node", metavar="NODE", help="id or name (default: this node)")
 
 
 def number(text: str) -> int:

@@ -1,4 +1,4 @@
-"""Wait until this node is a member, also while its daemon does not run yet. The exit status is 2 after the timeout."""
+"""Wait until this node is a cluster member. The daemon does not need to be running yet. Exits with status 2 on timeout."""
 
 import argparse
 

@@ -30,8 +30,12 @@ Look = Callable[[Client], Seen]
 
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
     """Add the options --wait, --no-wait and --timeout. `instead`: arguments that exclude them, because they need no waiting."""
-    wait = parser.add_argument("--wait", action="store_true", default=True, help="wait until it is done (the default)")
-    at_once = parser.add_argument("--no-wait", dest="wait", action="store_false", help="return as soon as it has started")
+    wait = parser.add_argument(
+        "--wait", action="store_true", default=True, help="wait until the operation finishes (the default)"
+    )
+    at_once = parser.add_argument(
+        "--no-wait", dest="wait", action="store_false", help="return as soon as the operation has started"
+    )
     timeout = limit(parser)
     exclude(parser, at_once, wait, timeout)
     for each in instead:
@@ -40,7 +44,7 @@ def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> Non
 
 def limit(parser: argparse.ArgumentParser) -> argparse.Action:
     """Add the argument --timeout."""
-    words = f"seconds to wait at most; {LIMIT_S:g} if left out"
+    words = f"timeout in seconds (default: {LIMIT_S:g})"
     return parser.add_argument("--timeout", type=_seconds, default=LIMIT_S, metavar="S", help=words)
 
 

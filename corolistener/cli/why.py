@@ -1,4 +1,4 @@
-"""Explain why a node is master, or why a VM or a node is treated as it is, and what would change that.
+"""Explain the choice of master, the placement of a VM or the state of a node, and what would change the decision.
 
 The answers come from the daemon's own rules. The store keeps them whenever they change, for --at."""
 
@@ -32,10 +32,12 @@ def arguments(parser: Parser) -> None:
     """Add the subcommands master, vm NAME, node NODE; each with [--at TIME]."""
     about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
     about.add_parser("master", help="why this node is master, and why the others are not")
-    about.add_parser("vm", help="why a VM is where it is, and where it would go").add_argument("name", metavar="NAME")
-    about.add_parser("node", help="what a node is not used for").add_argument("name", metavar="NODE")
+    about.add_parser("vm", help="why a VM is on its node, and where it would move").add_argument("name", metavar="NAME")
+    about.add_parser("node", help="which work a node is excluded from, and why").add_argument("name", metavar="NODE")
     for each in about.choices.values():
-        each.add_argument("--at", metavar="TIME", type=_past, help=f"answer for that time, from the store: {events.TIME}")
+        each.add_argument(
+            "--at", metavar="TIME", type=_past, help=f"explain a past state, from the event history: {events.TIME}"
+        )
 
 
 def _past(text: str) -> datetime:

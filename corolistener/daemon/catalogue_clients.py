@@ -4,13 +4,17 @@ from corolistener.daemon.catalogue_entry import INFO, WARNING, Entry
 
 CLIENTS: dict[str, Entry] = {
     "notify-dropped": Entry(
-        WARNING, "The programs in notify.d are too slow: they have missed events.", "Let them do long work in the background."
+        WARNING,
+        "The programs in notify.d are too slow: they have missed events.",
+        "Change the programs to run long tasks in the background.",
     ),
     "notify-failed": Entry(
         WARNING, "A program in notify.d has failed, took too long, or was not run.", "Correct the program, or remove it."
     ),
     "notify-ran": Entry(INFO, "A program in notify.d has handled an event."),
     "ports-bad-packet": Entry(
-        WARNING, "A packet in the CPG group of the ports cannot be read.", "`corosync-cpgtool` shows the process that sent it."
+        WARNING,
+        "A packet in the CPG group for client ports cannot be decoded.",
+        "`corosync-cpgtool` shows the process that sent it.",
     ),
 }

@@ -6,11 +6,13 @@ from corolistener.daemon.catalogue_entry import INFO, WARNING, Entry
 
 CMAN: dict[str, Entry] = {
     "event-published": Entry(DEBUG, "An event was sent to local programs. Only after `corolistener debug daemon debug`."),
-    "node-removed": Entry(INFO, "An operator has ended corosync on another node with `corolistener kill`."),
+    "node-removed": Entry(INFO, "An operator has terminated corosync on another node with `corolistener kill`."),
     "shutdown-agreed": Entry(INFO, "The vote on the shutdown of this node has passed, or was overruled."),
     "shutdown-asked": Entry(INFO, "A shutdown of this node was requested, and local programs vote on it."),
     "shutdown-cancelled": Entry(
-        WARNING, "A shutdown of this node does not happen.", "Stop the program that is named, or `corolistener leave --force`."
+        WARNING,
+        "The shutdown of this node was cancelled.",
+        "Stop the program named in the log entry, or run `corolistener leave --force`.",
     ),
     "step": Entry(DEBUG, "One event of the core with its actions. Only after `corolistener debug core debug`."),
 }

@@ -5,15 +5,17 @@ from logging import DEBUG
 from corolistener.daemon.catalogue_entry import WARNING, Entry
 
 HISTORY: dict[str, Entry] = {
-    "action": Entry(DEBUG, "The daemon has decided on this action, for this reason."),
+    "action": Entry(DEBUG, "The daemon has decided on this action, for the reason shown."),
     "cluster-state": Entry(DEBUG, "The quorum, the master or corosync.conf has changed. `why --at` reads this."),
     "events-unprotected": Entry(
         WARNING,
         "Events that are not in the store yet are lost if the daemon is killed.",
-        "Make room in the run directory, and restart the daemon.",
+        "Free up space in the run directory, and restart the daemon.",
     ),
-    "incident-loss": Entry(DEBUG, "These nodes are lost, or this node's lease has ended: an incident begins or grows."),
-    "incident-over": Entry(DEBUG, "There is a master, and the VMs of the incident run again."),
+    "incident-loss": Entry(
+        DEBUG, "The listed nodes were lost, or this node's lease expired. This starts or extends an incident."
+    ),
+    "incident-over": Entry(DEBUG, "The incident is over: there is a master, and the affected VMs are running again."),
     "incident-vm": Entry(DEBUG, "A VM was lost with its node, or the incident is over for this VM."),
     "last-words": Entry(
         WARNING,
@@ -21,9 +23,11 @@ HISTORY: dict[str, Entry] = {
         "`corolistener incident last` shows what all nodes saw.",
     ),
     "last-words-not-written": Entry(
-        WARNING, "The reason for a possible reset cannot be written.", "Make room on the disk of the state directory."
+        WARNING,
+        "The reason for a possible reset of this node cannot be saved.",
+        "Free up space on the disk of the state directory.",
     ),
-    "node-state": Entry(DEBUG, "The facts about a node have changed. `why --at` reads this."),
-    "vm-chosen": Entry(DEBUG, "The master has chosen a node for a VM, by this rule. `why vm` reads this."),
-    "vm-state": Entry(DEBUG, "The facts about a VM have changed. `why --at` reads this."),
+    "node-state": Entry(DEBUG, "The state of a node has changed. `why --at` reads this."),
+    "vm-chosen": Entry(DEBUG, "The master has chosen a node for a VM, using the rule shown. `why vm` reads this."),
+    "vm-state": Entry(DEBUG, "The state of a VM has changed. `why --at` reads this."),
 }

@@ -297,11 +297,11 @@ def parser() -> argparse.ArgumentParser:
         "--rounds",
         type=int,
         metavar="N",
-        help="so many rounds of each (default: 30 takeovers a cause, 15 stops, 9 plans;"
-        " of vms 5 kills and cuts, 3 of a node with 30 VMs)",
+        help="rounds per measurement (default: 30 takeovers per cause, 15 stops, 9 plans;"
+        " for vms, 5 kills and cuts, and 3 for a node with 30 VMs)",
     )
-    top.add_argument("--quick", action="store_true", help="two rounds and a short rest: to see that it works")
-    top.add_argument("--wait", type=float, default=0, metavar="S", help="wait up to S seconds for a quiet machine")
+    top.add_argument("--quick", action="store_true", help="quick test: two rounds and a short idle period")
+    top.add_argument("--wait", type=float, default=0, metavar="S", help="wait up to S seconds until the machine is idle")
     top.add_argument("--no-store", action="store_true", help="takeover, idle: switch the store off, to see what it costs")
     top.add_argument("--json", action="store_true", help="print JSON instead of a table")
     top.add_argument("--readme", action="store_true", help="also write the table into README.md")

@@ -84,11 +84,11 @@ def test_the_journal_has_its_own_times_and_gets_priorities_names_and_sentences(
     log.say("never-heard-of")
     log.close()
     assert capfd.readouterr().err.splitlines() == [
-        "<6>view ring=4.8 members=4(alpha),8,9: The members have agreed on a view: who is here, in the order of their ranks.",
+        "<6>view ring=4.8 members=4(alpha),8,9: The members have agreed on a view: a list of members, ordered by rank.",
         '<4>left node="7(zwei drei)": A node has left the group.',
-        "<6>vm-moves vm=4 node=8 to=4(alpha): A VM begins to move to another node.",
+        "<6>vm-moves vm=4 node=8 to=4(alpha): A VM has started moving to another node.",
         "<4>config-rollback version=4 to=4 lost=4(alpha): " + CATALOGUE["config-rollback"].meaning,
-        "<2>broken name=4: This node decides nothing any more; the journal was saved.",
+        "<2>broken name=4: This node has stopped making decisions. The journal was saved.",
         "<3>never-heard-of",
     ]
     assert "WARNING left node=7" in lines(tmp_path / "log")[1]

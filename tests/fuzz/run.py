@@ -127,13 +127,15 @@ def real(run_dir: Path, pid: int, log: Path, requests: int, seed: int, progress:
 def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="scripts/fuzz",
-        description="Ask a daemon broken requests, on every socket and with every verb; exit status 1 if it fails to answer.",
+        description="Send a daemon invalid requests, on every socket and with every verb; exit status 1 if it fails to answer.",
     )
-    parser.add_argument("--requests", type=int, default=20_000, metavar="N", help="how many (20000)")
-    parser.add_argument("--seed", type=int, metavar="S", help="of the dice; else a fresh one")
-    parser.add_argument("--progress", action="store_true", help="tell every 10 s how far it is")
-    parser.add_argument("--run-dir", type=Path, metavar="DIR", help="sockets of a real daemon; else a virtual cluster is asked")
-    parser.add_argument("--pid", type=int, metavar="PID", help="the real daemon's process")
+    parser.add_argument("--requests", type=int, default=20_000, metavar="N", help="number of requests (default: 20000)")
+    parser.add_argument("--seed", type=int, metavar="S", help="random seed (default: a new seed)")
+    parser.add_argument("--progress", action="store_true", help="report progress every 10 s")
+    parser.add_argument(
+        "--run-dir", type=Path, metavar="DIR", help="socket directory of a real daemon (default: use a simulated cluster)"
+    )
+    parser.add_argument("--pid", type=int, metavar="PID", help="process id of the real daemon")
     parser.add_argument("--log", type=Path, metavar="FILE", help="the real daemon's log")
     given = parser.parse_args(argv)
     if given.requests < 1:

@@ -307,19 +307,23 @@ def _baseline(instance: Instance) -> Told:
 def arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/mutate",
-        description="Draw mutations of one condition each in the core, and see who tells them: unit test, story, or swarm.",
+        description="Mutate random conditions in the core, and report what detects each: unit test, scenario or random run.",
         epilog="What was found is kept, and an interrupted run goes on where it was. Exit status 1 where a mutant survives.",
     )
-    parser.add_argument("--mutants", type=int, default=40, metavar="N", help="how many (40)")
-    parser.add_argument("--seed", type=int, default=1, metavar="SEED", help="what draws them (1)")
-    parser.add_argument("--seeds", type=int, default=SEEDS, metavar="N", help=f"seeds of the swarm for each, at most ({SEEDS})")
-    parser.add_argument("--jobs", type=int, default=2, metavar="N", help="processes (2)")
-    parser.add_argument("--limit", type=float, default=1800, metavar="SECONDS", help="time for one mutant (1800)")
-    parser.add_argument("--modules", nargs="+", default=MODULES, metavar="NAME", help=f"of the core ({' '.join(MODULES)})")
-    parser.add_argument("--state", metavar="FILE", help="what is kept between runs (.mutants/SEED.jsonl)")
-    parser.add_argument("--no-baseline", action="store_true", help="do not run the tests on the source as it is first")
-    parser.add_argument("--full-baseline", action="store_true", help="also the stories and the swarm")
-    parser.add_argument("--list", action="store_true", help="show the mutants and do nothing")
+    parser.add_argument("--mutants", type=int, default=40, metavar="N", help="number of mutants (default: 40)")
+    parser.add_argument("--seed", type=int, default=1, metavar="SEED", help="seed for choosing the mutants (default: 1)")
+    parser.add_argument(
+        "--seeds", type=int, default=SEEDS, metavar="N", help=f"maximum random runs per mutant (default: {SEEDS})"
+    )
+    parser.add_argument("--jobs", type=int, default=2, metavar="N", help="number of processes (default: 2)")
+    parser.add_argument("--limit", type=float, default=1800, metavar="SECONDS", help="timeout per mutant (default: 1800)")
+    parser.add_argument(
+        "--modules", nargs="+", default=MODULES, metavar="NAME", help=f"core modules to mutate (default: {' '.join(MODULES)})"
+    )
+    parser.add_argument("--state", metavar="FILE", help="file that keeps results between runs (default: .mutants/SEED.jsonl)")
+    parser.add_argument("--no-baseline", action="store_true", help="do not test the unmodified source first")
+    parser.add_argument("--full-baseline", action="store_true", help="include scenarios and random runs in the baseline")
+    parser.add_argument("--list", action="store_true", help="only list the mutants")
     return parser.parse_args(words)
 
 

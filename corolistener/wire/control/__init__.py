@@ -1,6 +1,6 @@
 """Control frames: the protocol between local programs and the daemon, on the daemon's two sockets.
 
-A frame is a 4-byte big-endian length and that many bytes of JSON, one object, at most MOST bytes. A client asks
+A frame is a 4-byte big-endian length and that many bytes of JSON, one object, at most MOST bytes. A client sends a request
 
     {"id": 1, "verb": "status", "args": {}}                      "args" may be left out
 
@@ -8,86 +8,89 @@ and gets any number of progress frames and then exactly one answer, all with its
 
     {"id": 1, "progress": {"code": "offered", "version": 7}}     codes and their fields: PROGRESS
     {"id": 1, "ok": {...}}
-    {"id": 1, "error": {"code": "not-permitted", "text": "..."}}  `code` is stable, `text` is for people
+    {"id": 1, "error": {"code": "not-permitted", "text": "..."}}  `code` is stable, `text` is human-readable
 
 Answers to different ids may arrive in any order. A frame that is not a valid request gets the error `bad-frame`, with the
 frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
 after that error, because the start of the next frame is unknown.
 
-Verbs and their arguments; all but the last four belong to the admin socket. The first five are transactions of the cluster.
-They send progress frames, and answer {version, stored, of, probation_ms}: the new config_version, how many of the members have
-it, and for how long the loss of a node or of the quorum undoes it. If the loss of one more vote would cost the quorum now, they
-answer {votes, needed} as well: present, and needed for quorum. The next three change the ledger; they answer {in_force}:
-whether a majority already has the change on disk. The six after them are requests about VMs and nodes: they answer {node} as
-soon as a node begins to carry them out. This is the VM's current or target node, or null. `vms` shows the progress. Nodes are
-ids, groups are names.
+The table below lists verbs and their arguments. Nodes are given by id, groups by name. All verbs except the last four need
+the admin socket.
+
+- The config-* and node-* verbs are cluster-wide transactions. They send progress frames, and return {version, stored, of,
+  probation_ms}: the new config_version, how many of the members have stored it, and the period in which the loss of a node or
+  of quorum rolls it back. If the cluster cannot lose another vote without losing quorum, they also return {votes, needed}: the
+  votes present, and the votes needed for quorum.
+- fence-confirm, panic and recover change the ledger. They return {in_force}: whether a majority has the change on disk.
+- The vm-* verbs and maintenance return {node} as soon as a node starts the work. `node` is the VM's current or target node, or
+  null. `vms` shows the progress.
 
     config-push      text (base64 of the file)
     config-revert    version
-    node-add         address, and if wanted id, name, priority, replication ("on", "off"); answers id as well. Or addresses, at
-                     most 16, with one priority and replication for all of these nodes; answers their ids
-    node-edit        id, and what shall change of name, priority, replication
+    node-add         address, and optionally id, name, priority, replication ("on", "off"); returns id as well. Or addresses, at
+                     most 16, with one priority and replication for all of these nodes; returns their ids
+    node-edit        id, and the values to change: name, priority, replication
     node-remove      id
-    fence-confirm   node: it is gone and runs nothing; refused for a node that is here
-    panic           reason: nothing is decided about VMs any more
+    fence-confirm   node: confirms that the lost node runs nothing; refused if the node is present
+    panic           reason: stops all decisions about VMs
     recover         ends a panic
-    open-ledger     the ledger is opened with what the members here remember, though they may not know all that was committed
-    vm-start        vm, and node if wanted
-    vm-stop         vm, and force: true does not ask its own system to shut down
-    vm-move         vm, live (true, false), and `to` if wanted
-    vm-set          vm, and what shall change of priority, order, together [groups], apart [groups], nodes [ids; none for any],
+    open-ledger     opens the ledger with the data of the current members, even if committed changes may be missing
+    vm-start        vm, and optionally node
+    vm-stop         vm, and force: true stops the VM without a guest shutdown
+    vm-move         vm, live (true, false), and optionally `to`
+    vm-set          vm, and the values to change: priority, order, together [groups], apart [groups], nodes [ids; empty: any],
                     managed (true, false)
-    vm-forget       vm: the cluster knows it no more, and its name is free; refused for one that runs and would be adopted
+    vm-forget       vm: removes the VM's record and frees its name; refused for a running VM that would be adopted again
     maintenance     node, on (true, false), and drain: true to have its VMs moved off
-    fence           node: a lost one, whose fence agents are to be tried now
-    join-token       answers {token, from}: for `corolistener join FROM` on one node that is in the nodelist, or on `adds`
+    fence           node: runs the fence agents of this lost node now
+    join-token       returns {token, from}: for `corolistener join FROM` on one node that is in the nodelist, or on `adds`
                      nodes, at most 16, which are then added to it
-    prepare-restart  answers {restart_ms}: the next process may take that long, and adopts everything
-    journal-dump     takes {secrets}: also passwords that are in definitions; answers {path}
-    may-start        vm (its name), and if known uuid and disks [places of those it writes to]: libvirt's hook wants to know
-                     whether it may come to run on this node, now; answers {may, why}: true or false, and words for people
-                     if it may not
-    plan             `lose` [nodes] or `drain` node: answers what the master would decide. Nothing changes.
+    prepare-restart  returns {restart_ms}: the next daemon process must start within this time, and takes over everything
+    journal-dump     takes {secrets}: whether to include passwords from VM definitions; returns {path}
+    may-start        vm (its name), and optionally uuid and disks [locations of its writable disks]. The libvirt hook asks
+                     whether the VM may start on this node now. Returns {may, why}: true or false, and a human-readable
+                     reason if false
+    plan             `lose` [nodes] or `drain` node: returns what the master would decide. Nothing changes.
     vms              all VMs, or: `names` [vms], those on `node`, those with names `after` this one, at most `most` (500).
-                     Answers {vms, more, states, owed, nodes, unmanaged}. `more`: continue after this name; null at the end.
+                     Returns {vms, more, states, owed, nodes, unmanaged}. `more`: continue after this name; null at the end.
                      `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are only filled if
-                     `most` is 0. With one name and `explain`: true, it answers {candidates} too: the obstacle of each node.
-    status           answers the status. With `table`: true it answers {table} instead: the text of `corolistener -l`, or null
-                     if there is more to say than the table
+                     `most` is 0. With one name and `explain`: true, it returns {candidates} too: what blocks each node.
+    status           returns the status. With `table`: true it returns {table} instead: the text of `corolistener -l`, or null
+                     if the output needs more than the table
 
-The manual page corolistener-json(7) describes every key of the last three answers. It is made from cli/json_keys. Keys are
+The manual page corolistener-json(7) describes every key of the last three answers. It is generated from cli/json_keys. Keys are
 stable, and newer versions may add keys.
 
 Membership (behaviour/cman.md). The first three belong to the client socket:
 
-    info             answers the cluster's name, votes and flags
-    nodes            answers {nodes}
+    info             returns the cluster's name, votes and flags
+    nodes            returns {nodes}
     reply-shutdown   yes (true, false) and reason: a voter's answer to the event TRY_SHUTDOWN
     expected         votes
     votes            node, votes
-    kill             node, and if wanted reason, and forced: also if it costs the quorum
-    leave            removed, forced (true, false). If wanted drain: VMs are moved off and are no veto; wait: false answers
-                     after the vote, not at the end. Answers {overruled}: each {name, pid, reason}
+    kill             node, and optionally reason, and forced: proceed even if quorum would be lost
+    leave            removed, forced (true, false). Optional drain: VMs are moved off and do not block it; wait: false returns
+                     after the vote, not at the end. Returns {overruled}: each {name, pid, reason}
     reload           distributes this node's corosync.conf
     debug            room, level
 
 Services for programs (docs/client.md). An event is a frame without an id: {"event": "MASTER", "node": 2}.
 
-    subscribe        if wanted name, and voter: false. Events follow. Answers {voter}
-    services         answers {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
-    bind             port, and if wanted name. Messages follow: {"event": "MESSAGES", port, node, uid, data: [base64, ...]}
+    subscribe        optionally name, and voter: false. Events follow. Returns {voter}
+    services         returns {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
+    bind             port, and optionally name. Messages follow: {"event": "MESSAGES", port, node, uid, data: [base64, ...]}
     unbind           port
-    listeners        port; answers {nodes}
-    flush            answers when the ring has delivered the session's messages, or with the reason why one was refused
-    barrier          name, and if wanted count and timeout_ms; answers {nodes}
-    quorum-device    admin, like the next three; answers {device}: null, or {name, votes, alive, voting, members}
-    quorum-device-register    name, and if wanted votes
-    quorum-device-poll        alive (true, false); answers {counted}
+    listeners        port; returns {nodes}
+    flush            returns when the ring has delivered the session's messages, or with the reason why one was refused
+    barrier          name, and optionally count and timeout_ms; returns {nodes}
+    quorum-device    admin, like the next three; returns {device}: null, or {name, votes, alive, voting, members}
+    quorum-device-register    name, and optionally votes
+    quorum-device-poll        alive (true, false); returns {counted}
     quorum-device-unregister  takes nothing
 
 A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If it is refused, the
 event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
-The frame {"cancel": ID} ends a request that still waits, as the end of the connection would. Then that request has no answer.
+The frame {"cancel": ID} cancels a pending request, just as closing the connection would. That request gets no answer.
 """
 
 from __future__ import annotations
