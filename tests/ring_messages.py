@@ -93,7 +93,7 @@ _changes = st.one_of(
     st.builds(edits.EditNode, _ids, st.none() | _text, st.none() | _counts, st.none() | st.booleans()),
     st.builds(edits.RemoveNode, _ids),
     st.builds(edits.SetPriorities, st.lists(st.tuples(_ids, _counts), max_size=4).map(tuple)),
-    st.builds(edits.Restamp),
+    st.builds(edits.BumpVersion),
 )
 MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Hello: st.builds(

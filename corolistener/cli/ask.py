@@ -12,7 +12,7 @@ from corolistener.core.protocol import commands
 from corolistener.daemon import last_good, settings
 from corolistener.daemon.settings import Settings
 from corolistener.errors import ConfigError, RequestRefused
-from corolistener.wire.control import CLIENT, DIGITS_MOST
+from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
 if TYPE_CHECKING:
     from corolistener.coroconf.tree import Document

@@ -1,7 +1,7 @@
 """Check the settings, corosync.conf, this machine, corosync and the other nodes for mistakes, before they cause a failure.
 
 Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. Exit status 1 if there
-is an error. All checks run at once, and each has a timeout of one second, because a disk or a program may hang.
+is an error. All checks run at once, and end after about one second, because a disk or a program may hang.
 """
 
 import argparse
@@ -33,9 +33,9 @@ from corolistener.effects.confstore import Versions
 from corolistener.effects.corosync_check import objection
 from corolistener.effects.detached import started
 from corolistener.effects.keys import AUTHKEY, load_keys
+from corolistener.effects.local_node import devices_with, node_here
 from corolistener.effects.probes import Needs, directories, exists
 from corolistener.effects.probes import problems as problems_here
-from corolistener.effects.whoami import devices_with, node_here
 from corolistener.errors import ConfigError
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}

@@ -12,9 +12,9 @@ from pathlib import Path
 from corolistener.cli import check_host, render, vm_words
 from corolistener.cli.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.client import ClientError, connect_to_read
+from corolistener.effects.local_node import node_here
 from corolistener.effects.rivals import rivals
 from corolistener.effects.virtual import identity, weakness
-from corolistener.effects.whoami import node_here
 
 HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"

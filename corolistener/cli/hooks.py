@@ -12,7 +12,7 @@ import corolistener
 from corolistener.cli import ask, hook_calls, manager
 from corolistener.cli.verbs import Parser
 from corolistener.daemon.settings import PATH, Settings, shipped_hook
-from corolistener.effects.managed import NAME
+from corolistener.effects.managed_list import NAME
 from corolistener.errors import ConfigError, RequestRefused
 
 ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate")

@@ -21,8 +21,8 @@ from corolistener.coroconf.tree import Document, parse
 from corolistener.daemon.settings import Settings
 from corolistener.effects import keys
 from corolistener.effects.confstore import Versions
+from corolistener.effects.local_node import node_here
 from corolistener.effects.rivals import addresses, rivals
-from corolistener.effects.whoami import node_here
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 

@@ -21,9 +21,9 @@ from corolistener.coroconf.tree import parse
 from corolistener.daemon.settings import Settings, shipped
 from corolistener.effects import keys, units
 from corolistener.effects.confstore import Versions
+from corolistener.effects.local_node import answered, devices_with, node_here, own_addresses
 from corolistener.effects.names import resolved
 from corolistener.effects.probes import exists
-from corolistener.effects.whoami import answered, devices_with, node_here, own_addresses
 from corolistener.errors import RequestRefused
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}

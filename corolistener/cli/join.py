@@ -10,10 +10,10 @@ from corolistener.cli.verbs import Parser, complain
 from corolistener.coroconf.facts import Facts
 from corolistener.daemon.settings import Settings
 from corolistener.effects import units
+from corolistener.effects.local_node import node_here, own_addresses
 from corolistener.effects.names import address_of, resolved
 from corolistener.effects.pull import CLOSED, Newcomer, Pull, Pulled, PullResult, ask_removal, compare, pull
 from corolistener.effects.pull_server import ADMIT_S
-from corolistener.effects.whoami import node_here, own_addresses
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire.pull import token_of

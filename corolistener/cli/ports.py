@@ -14,9 +14,9 @@ from corolistener.coroconf.tree import Document
 from corolistener.daemon.settings import Settings
 from corolistener.effects import certificates
 from corolistener.effects.detached import started
+from corolistener.effects.local_node import node_here
 from corolistener.effects.names import address_of
 from corolistener.effects.reach import Reached, reach, silent_links, taken
-from corolistener.effects.whoami import node_here
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import NodeId
 

@@ -9,7 +9,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.daemon.settings import Settings
 from corolistener.effects import certificates, units
 from corolistener.effects.certificates import LIBVIRT, QEMU, Credentials
-from corolistener.effects.whoami import node_here
+from corolistener.effects.local_node import node_here
 from corolistener.errors import RequestRefused
 
 

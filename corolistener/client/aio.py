@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self
 from corolistener.client import calls
 from corolistener.client.link import AGAIN_S, SILENCE_S, Link
 from corolistener.client.records import Event
-from corolistener.wire.control import ADMIN, CLIENT, RUN_DIRECTORY
+from corolistener.wire.control.frames import ADMIN, CLIENT, RUN_DIRECTORY
 
 if TYPE_CHECKING:
     from corolistener.client.link import Steps, T

@@ -9,7 +9,7 @@ from collections import deque
 from corolistener.client.link import Link
 from corolistener.client.records import Event, Info, Message, Node, QuorumDevice
 from corolistener.errors import RequestRefused
-from corolistener.wire.control import LENGTH, MESSAGE_MOST, PORT_MOST, RING_S, FrameError, encode
+from corolistener.wire.control.frames import LENGTH, MESSAGE_MOST, PORT_MOST, RING_S, FrameError, encode
 
 TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def _id(link: Link, which: int | str) -> Steps[int]:
 def request(
     self: Link, verb: str, args: dict[str, Any] | None = None, on_progress: Callable[[dict[str, Any]], None] | None = None
 ) -> Steps[dict[str, Any]]:
-    """Send any request of corolistener.wire.control, and return its answer. `on_progress` gets each progress report."""
+    """Send any request of wire.control.frames, and return its answer. `on_progress` gets each progress report."""
     return _ask(self, verb, args or {}, 0, on_progress)
 
 

@@ -16,7 +16,7 @@ from collections import deque
 
 from corolistener.client.records import EVENTS, Event, Message, Slow
 from corolistener.errors import CorolistenerError
-from corolistener.wire.control import Decoder, FrameError, encode
+from corolistener.wire.control.frames import Decoder, FrameError, encode
 
 TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
 if TYPE_CHECKING:

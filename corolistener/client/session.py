@@ -9,7 +9,7 @@ import time
 from corolistener.client import calls
 from corolistener.client.link import AGAIN_S, SILENCE_S, Link
 from corolistener.client.records import Event
-from corolistener.wire.control import ADMIN, CLIENT, RUN_DIRECTORY
+from corolistener.wire.control.frames import ADMIN, CLIENT, RUN_DIRECTORY
 
 TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
 if TYPE_CHECKING:

@@ -14,7 +14,16 @@ from pathlib import Path
 from typing import Protocol, assert_never
 
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
-from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText, RemoveNode, Restamp, RevertTo, SetPriorities
+from corolistener.core.model.edits import (
+    AddNode,
+    AddNodes,
+    BumpVersion,
+    EditNode,
+    PushText,
+    RemoveNode,
+    RevertTo,
+    SetPriorities,
+)
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -140,7 +149,7 @@ def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) ->
             return Draft(change.text, PUSHED, max(action.version, _pushed_version(change.text, action.base.version)))
         case RevertTo():
             return Draft(store.kept(change.version), f"{store.path.name}.{change.version}", action.version)
-        case AddNode() | AddNodes() | EditNode() | RemoveNode() | SetPriorities() | Restamp():
+        case AddNode() | AddNodes() | EditNode() | RemoveNode() | SetPriorities() | BumpVersion():
             return Draft(_edited(text, change, base, action.members, path), path, action.version)
         case _:
             assert_never(change)
@@ -183,7 +192,7 @@ def _pushed_version(text: bytes, present: int) -> int:
 
 def _edited(
     text: bytes,
-    change: AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | Restamp,
+    change: AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | BumpVersion,
     base: Cluster,
     members: tuple[NodeId, ...],
     path: str,
@@ -201,7 +210,7 @@ def _edited(
             return with_node_removed(text, change.id, path)
         case SetPriorities():
             return with_priorities(text, dict(change.priorities), path)
-        case Restamp():
+        case BumpVersion():
             return text
         case _:
             assert_never(change)

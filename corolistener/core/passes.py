@@ -51,7 +51,7 @@ def quiet(s: State, event: Event) -> bool:
             return not s.role.acting
         case Delivered(message=Append(rows=rows)):
             later = s.replica.writing is not None or s.replica.texts_first
-            return later and not s.role.acting and not _in_line(s) and rows == Rows(placed=rows.placed)
+            return later and not s.role.acting and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
         case Finished(ticket, outcome):
             awaited = s.instances.waiting or s.replica.behind
             return ticket == s.watchdog.feeding or (s.definitions.expected(ticket, outcome) and not awaited)
@@ -60,7 +60,7 @@ def quiet(s: State, event: Event) -> bool:
     return False
 
 
-def _in_line(s: State) -> bool:
+def _awaits_start_order(s: State) -> bool:
     """Return whether a VM waits here, possibly for VMs on other nodes that start before it."""
     return bool(s.instances.waiting) and s.replica.ledger.ordered
 
@@ -68,8 +68,10 @@ def _in_line(s: State) -> bool:
 def looked_at(s: State) -> tuple[int, ...]:
     """Return the values that a quiet event may change and a pass reads: how far the ledger is committed, if that matters here,
     and the change counters of the VMs here."""
-    upto, claims = s.replica.reached, len(s.holders.possible) - (s.elected.master in s.holders.possible)
-    mattering = upto if s.role.acting or claims or s.requests.uncommitted or _in_line(s) else min(upto, s.instances.upto)
+    upto, claims = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
+    mattering = (
+        upto if s.role.acting or claims or s.requests.uncommitted or _awaits_start_order(s) else min(upto, s.instances.upto)
+    )
     return mattering, s.instances.turn, s.replica.concerned
 
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, Protocol
 
 from corolistener.daemon.turns import Turns
-from corolistener.wire.control import CLIENT_MOST, MOST, json_of
+from corolistener.wire.control.frames import CLIENT_MOST, MOST, json_of
 
 Frame = dict[str, Any]
 MIB = 1 << 20

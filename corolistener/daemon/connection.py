@@ -18,8 +18,8 @@ import msgspec
 from corolistener.daemon.budgets import Budget
 from corolistener.daemon.sessions import Frame, Peer, Request, Session, Sessions
 from corolistener.errors import CorolistenerError, RequestRefused
-from corolistener.wire.control import LENGTH, QUEUED, Decoder, FrameError, answer_of, encode, request_of
 from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.frames import LENGTH, QUEUED, Decoder, FrameError, answer_of, encode, request_of
 
 REQUESTS = 16
 """Maximum unanswered requests of one connection; further ones are answered with `busy`."""

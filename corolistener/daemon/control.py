@@ -23,8 +23,8 @@ from corolistener.daemon.connection import Connection
 from corolistener.daemon.sessions import Peer, Request, Sessions
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire import listing
-from corolistener.wire.control import ADMIN, CLIENT, CLIENT_ONLY, VERBS, encode, json_of
 from corolistener.wire.control.arguments import check, shown
+from corolistener.wire.control.frames import ADMIN, CLIENT, CLIENT_ONLY, VERBS, encode, json_of
 
 Frame = dict[str, Any]
 

@@ -1,7 +1,7 @@
 """Keeps the list of managed VMs that libvirt's hook reads, and detects whether libvirt calls the hook.
 
-The hook looks into this list of names, UUIDs and writable disks (effects/managed) before it asks the daemon. It must ask about
-every start that this daemon orders. If it does not ask, the hook is missing, or libvirtd has not looked for it yet.
+The hook looks into this list of names, UUIDs and writable disks (effects/managed_list) before it asks the daemon. It must ask
+about every start that this daemon orders. If it does not ask, the hook is missing, or libvirtd has not looked for it yet.
 """
 
 import asyncio
@@ -15,8 +15,8 @@ from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.daemon.effects import Perform
 from corolistener.daemon.notes import Log
-from corolistener.effects import managed
-from corolistener.effects.vm.texts import writable
+from corolistener.effects import managed_list
+from corolistener.effects.vm.domain_xml import writable
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
@@ -76,7 +76,7 @@ class Guarded:
                 users[place] = (*users.get(place, ()), name)
         self._disks, self._users, self._unread = disks, users, unread
         try:
-            managed.keep(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
+            managed_list.keep(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
             self._written, self._complained = frozenset(wanted), ""
         except EffectError as error:
             self._wanted = None  # so that the next tell() tries again
@@ -97,7 +97,7 @@ class Guarded:
         """Record a request of the hook, which proves that libvirt calls the hook. Rewrite the list if it was deleted."""
         self._unasked.discard(name)
         self.silent = False
-        if self._wanted is not None and not Path(self._state, managed.NAME).is_file():
+        if self._wanted is not None and not Path(self._state, managed_list.NAME).is_file():
             self._wanted = None
 
     def watching(self, perform: Perform) -> Perform:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.daemon.notes import Log
 from corolistener.daemon.settings import Settings
-from corolistener.effects.memory_file import LedgerFile
+from corolistener.effects.ledger_sqlite import LedgerFile
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
 

@@ -17,10 +17,9 @@ from corolistener.core.model.config import Cluster
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import behind, cman, conf_edits, kept_uri, last_good, let_go, realtime, start
+from corolistener.daemon import cman, conf_edits, kept_uri, last_good, let_go, realtime, stale_config_hint, start
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.control import ControlServer
-from corolistener.daemon.estate import WATCHDOG
 from corolistener.daemon.history import History
 from corolistener.daemon.links import Survey, linked_nodes
 from corolistener.daemon.node import Node
@@ -30,6 +29,7 @@ from corolistener.daemon.sdnotify import Notifier, take_kept
 from corolistener.daemon.services import Services
 from corolistener.daemon.settings import Settings
 from corolistener.daemon.shutdown import Shutdown
+from corolistener.daemon.vm_effects import WATCHDOG
 from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
@@ -121,7 +121,7 @@ async def _live(
     node = Node(settings, me, cluster, log, notifier, device, kept)
     pull = _pull_server(settings, node)
     operators = Operators(node, pull)
-    operators.unmanaged, operators.edit, operators.guarded = node.estate.unmanaged, node.estate.edit, node.estate.guarded
+    operators.unmanaged, operators.edit, operators.guarded = node.vms.unmanaged, node.vms.edit, node.vms.guarded
     control = ControlServer(settings.paths.run, settings.control.group or "", operators)
     services = Services(node, control.sessions)
     shutdown = cman.serve(operators, control.sessions)
@@ -163,7 +163,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
         "tracking": shutdown.tracker.run(),
-        "telling": behind.tell(node),
+        "telling": stale_config_hint.tell(node),
         "surveying": _survey(node),
         "watching": conf_edits.watch(node),
         "reminding": _remind(node),
@@ -195,7 +195,9 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 
 async def _survey(node: Node) -> None:
     """Report which nodes have links to each other, while the core needs this data."""
-    await Survey(node.config.me, lambda: node.pump.core.surveys_links, lambda: behind.answers(node), node.observe).watch()
+    await Survey(
+        node.config.me, lambda: node.pump.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe
+    ).watch()
 
 
 async def _remind(node: Node) -> None:

@@ -16,8 +16,8 @@ from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects import corosync_check
 from corolistener.effects.detached import detached
+from corolistener.effects.local_node import node_here
 from corolistener.effects.names import address_of
-from corolistener.effects.whoami import node_here
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire.pull import Newcomer

@@ -20,18 +20,18 @@ from corolistener.core.questions import Questions
 from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.clock import boot_id, now
 from corolistener.daemon.effects import AsyncEffect, Perform
-from corolistener.daemon.estate import Estate
 from corolistener.daemon.links import Links
 from corolistener.daemon.membership import Membership, Timers
 from corolistener.daemon.notes import Log
 from corolistener.daemon.relied_on import relied_on
 from corolistener.daemon.sdnotify import Notifier
 from corolistener.daemon.settings import Settings
+from corolistener.daemon.vm_effects import VmEffects
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.confdist import ConfigFile
 from corolistener.effects.held import Claim, Held
+from corolistener.effects.ledger_store import Memory
 from corolistener.effects.lockfiles import LockFiles
-from corolistener.effects.memory import Memory
 from corolistener.effects.probes import Needs, Probes, directories
 from corolistener.effects.service import Service
 from corolistener.effects.store.record import Moment
@@ -82,7 +82,7 @@ class Node:
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
         self.memory = Memory(settings.paths.state, self._put_aside)
-        self.estate = Estate(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
+        self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.probes = Probes(self._needs(), self.observe, self.service.problems)
         self.claim = Claim(settings.paths.run)
         self.unusable = ""
@@ -94,9 +94,9 @@ class Node:
             "lock": self.locks.perform,
             "service": self.service.perform,
             "config": self.config_file.perform,
-            "store": self.estate.storing(self.memory.perform),
+            "store": self.vms.storing(self.memory.perform),
             "corosync": self.membership.perform,
-            **self.estate.lanes(),
+            **self.vms.lanes(),
         }
         self.pump = Pump(
             self.config,
@@ -123,7 +123,7 @@ class Node:
             service=await self._service_runs(),
         )
         probed = await self.probes.first()
-        told = await self.estate.open()  # last, because it arms the watchdog
+        told = await self.vms.open()  # last, because it arms the watchdog
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
@@ -186,7 +186,7 @@ class Node:
         await self.addresses.close()
         await self.service.close()
         await self.locks.close()
-        await self.estate.close()
+        await self.vms.close()
         await self.memory.close()
         self.probes.close()
 
@@ -222,7 +222,7 @@ class Node:
         try:
             self.pump.run(now())
             self._arm()
-            self.estate.tell_managed(*self.core.placements())
+            self.vms.tell_managed(*self.core.placements())
         except Exception as error:  # noqa: BLE001 - no error may stop the pump without a report
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
@@ -304,7 +304,7 @@ class Node:
             cloud=settings.address,
             on_takeover=settings.cluster.on_takeover,
             database=settings.replicated,
-            care=self.estate.care(),
+            care=self.vms.care(),
             relied_on=relied_on(settings, self._vms),
             serving=Serving(
                 int(settings.service.timeout_s * 1000),
@@ -353,14 +353,14 @@ class Node:
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
         self.probes.needs = self._needs()
         self._claim()
-        self.estate.configure(settings, cluster)
+        self.vms.configure(settings, cluster)
         self.pump.deadlines_ms = self._deadlines_ms()
         self._configure(cluster)
         self.addresses.configure(settings.address)  # after the core, because it may report where the new address is already
 
     def _deadlines_ms(self) -> dict[Family, int]:
         """Return how long an action of each lane may take, by the present settings."""
-        fence_ms = max(self.estate.agents.longest_ms(), DEADLINES_MS["fence"])
+        fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
 
     # Information for operators

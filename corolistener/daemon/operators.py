@@ -18,8 +18,9 @@ from corolistener.daemon.sessions import Peer
 from corolistener.effects.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
-from corolistener.wire.control import ADMIN, VERBS, requests
+from corolistener.wire.control import requests
 from corolistener.wire.control.arguments import Frame, check, node_in, yes_in
+from corolistener.wire.control.frames import ADMIN, VERBS
 from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import plan_frame, vms_frame
 

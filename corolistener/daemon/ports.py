@@ -12,8 +12,8 @@ from corolistener.daemon.port_ring import ENTRY_COST, Entry, PortRing, disallowe
 from corolistener.daemon.port_table import Arrived, Outcome, PortChanged
 from corolistener.daemon.sessions import Frame, Request, Session, Sessions, name_in, number_in
 from corolistener.errors import RequestRefused
-from corolistener.wire.control import CLIENT, MESSAGE_MOST, PORT_MOST, RING_S
 from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.frames import CLIENT, MESSAGE_MOST, PORT_MOST, RING_S
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024

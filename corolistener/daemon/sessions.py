@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from corolistener.errors import RequestRefused
-from corolistener.wire.control import ADMIN
 from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.frames import ADMIN
 
 Frame = dict[str, Any]
 NAME_MOST = 64
@@ -77,7 +77,7 @@ class Sessions:
         self._open: dict[Session, None] = {}
 
     def register(self, verb: str, answer: Answer) -> None:
-        """Let `answer` handle a verb. wire/control.VERBS decides on which socket the verb is permitted."""
+        """Let `answer` handle a verb. wire/control/frames.VERBS decides on which socket the verb is permitted."""
         self.answers[verb] = answer
 
     def open(self, session: Session) -> None:

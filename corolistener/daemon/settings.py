@@ -15,11 +15,11 @@ import corolistener
 from corolistener.core.model.config import Care, CloudAddress, OnTakeover, ProofKind, Timing
 from corolistener.daemon import kinds, vmmgr
 from corolistener.daemon.kinds import Kind
-from corolistener.daemon.reading import Known, Reading, Remark, kinds_of
+from corolistener.daemon.settings_reader import Known, Reading, Remark, kinds_of
 from corolistener.effects import trust
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
-from corolistener.wire.control import RUN_DIRECTORY
+from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
 PATH = "/etc/corolistener/corolistener.toml"

@@ -13,7 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from corolistener.core.protocol.actions import Fence, Spare
+from corolistener.core.protocol.actions import CancelFence, Fence
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.programs import Programs, how, remedy
 from corolistener.errors import EffectError
@@ -100,12 +100,12 @@ class FenceAgents:
         name = self._names.get(node, "")
         return [each for each in self._agents if any(wanted == node or (name and wanted == name) for wanted in each.nodes)]
 
-    async def perform(self, action: Fence | Spare) -> Outcome:
+    async def perform(self, action: Fence | CancelFence) -> Outcome:
         """Power a node off. Returns DONE if an agent reports "off" and no link contradicts it. If configured, the node is then
-        powered on again; the action does not wait for that. Cancelling the action ends the agent. The Spare action that follows
-        powers on a node that was powered off meanwhile. Raises EffectError with the error of each agent."""
+        powered on again; the action does not wait for that. Cancelling the action ends the agent. The CancelFence action
+        that follows powers on a node that was powered off meanwhile. Raises EffectError with the error of each agent."""
         node = action.node
-        if isinstance(action, Spare):
+        if isinstance(action, CancelFence):
             async with self._turns.setdefault(node, asyncio.Lock()):
                 interrupted = self._at_work.pop(node, None)
                 if interrupted is not None and interrupted.then == "on":

@@ -30,8 +30,8 @@ from corolistener.effects import files
 from corolistener.effects.confstore import Versions
 from corolistener.effects.detached import detached
 from corolistener.effects.keys import KEY_PATHS, install_keys, load_key
+from corolistener.effects.local_node import node_here, own_addresses
 from corolistener.effects.names import resolved
-from corolistener.effects.whoami import node_here, own_addresses
 from corolistener.errors import ConfigError, EffectError, PeerError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire

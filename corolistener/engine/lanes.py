@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
+    CancelFence,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -19,7 +20,6 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     ReleaseLock,
     ShutDownVm,
-    Spare,
     StopService,
     StopVm,
     SuspendVm,
@@ -59,15 +59,15 @@ def until_of(action: TicketedAction) -> Until | None:
     return getattr(action, "until", None)
 
 
-def yields(action: TicketedAction) -> bool:
+def preemptible(action: TicketedAction) -> bool:
     """Return whether a releasing action cancels this one: it acquires something, or it must not delay suspending a VM."""
     return until_of(action) is not None or isinstance(action, MarkVm | ShutDownVm | EditVm)
 
 
-def lets_go(action: TicketedAction) -> bool:
-    """Return whether this action releases something. It then cancels the running and waiting actions that yield (`yields`)."""
+def releases(action: TicketedAction) -> bool:
+    """Return whether this action releases something. It then cancels running and waiting actions that are `preemptible`."""
     return isinstance(
-        action, KillService | DropAddress | ReleaseLock | StopService | SuspendVm | StopVm | DisarmWatchdog | Spare
+        action, KillService | DropAddress | ReleaseLock | StopService | SuspendVm | StopVm | DisarmWatchdog | CancelFence
     )
 
 
@@ -75,7 +75,7 @@ def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
     """Return whether an action ends an earlier one of its lane that has not ended yet."""
     if isinstance(action, KillService) or isinstance(earlier, BackgroundAction):
         return True
-    return lets_go(action) and yields(earlier)
+    return releases(action) and preemptible(earlier)
 
 
 @dataclass(slots=True)

@@ -37,7 +37,7 @@ def escaped(name: str, error: Exception) -> InvariantViolation:
     return InvariantViolation(name, f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})")
 
 
-class Nobody:
+class NoEffect:
     """Replaces an effect that this node does not have. Every action fails at once."""
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
@@ -45,7 +45,7 @@ class Nobody:
         return lambda: None
 
 
-NOBODY = Nobody()
+NO_EFFECT = NoEffect()
 
 
 class Pump:
@@ -188,7 +188,7 @@ class Pump:
         name = lane_of(action)
         if name not in self.lanes:
             family = family_of(action)
-            self.lanes[name] = Lane(self.effects.get(family, NOBODY), self.deadlines_ms[family], self._ended)
+            self.lanes[name] = Lane(self.effects.get(family, NO_EFFECT), self.deadlines_ms[family], self._ended)
         return self.lanes[name]
 
     def _say(self, message: Message, now: Instant) -> None:

@@ -194,7 +194,7 @@ def _digest(s: State) -> dict[str, Any]:
     return {
         "ring": group.ring,
         "members": group.here,
-        "line": group.line,
+        "line": group.epoch,
         "peers": group.peers,
         "pending": sorted(group.pending),
         "master": s.elected.master,

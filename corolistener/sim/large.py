@@ -43,8 +43,8 @@ def started(vms: int, behind: int = 1) -> World:
 
 def opened(made: World) -> bool:
     """Return whether every daemon has the same ledger, open and committed."""
-    keepings = [daemon.pump.core.state.replica for daemon in made.daemons.values()]
-    return len({each.version for each in keepings}) == 1 and all(each.open and each.reached >= 0 for each in keepings)
+    replicas = [daemon.pump.core.state.replica for daemon in made.daemons.values()]
+    return len({each.version for each in replicas}) == 1 and all(each.open and each.committed >= 0 for each in replicas)
 
 
 def opens_within(made: World) -> int | None:

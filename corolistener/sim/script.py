@@ -23,6 +23,7 @@ from corolistener.sim import checkers, cluster, corosync_lane, faults, seeds
 from corolistener.sim.script_faults import FaultVerbs
 from corolistener.sim.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
 from corolistener.sim.votequorum import read_quorum
+from corolistener.sim.votes_faults import without
 from corolistener.sim.world import Options, World
 
 HIDDEN = {
@@ -344,7 +345,7 @@ class Teller(VmVerbs, FaultVerbs):
         old = machine.disk.load()[0].id.version
         line = b"config_version: %d\n"
         text = machine.disk.text.replace(line % old, line % (old + int(version)))
-        machine.disk.text = _without(text, other.removeprefix("n"))
+        machine.disk.text = EDITS["without"](text, other)
 
     def do_settings(self, name: str, *words: str) -> None:
         """Send SIGHUP after a change of settings."""
@@ -436,21 +437,11 @@ def _parameters(do: Callable[..., None]) -> list[Parameter]:
     return list(signature(do).parameters.values())
 
 
-def _without(text: bytes, node: str) -> bytes:
-    """Return the file without the section of this node."""
-    head, *nodes = text.split(b"\tnode {\n")
-    return (
-        head
-        + b"".join(b"\tnode {\n" + part for part in nodes if b"nodeid: %s\n" % node.encode() not in part)
-        + b"}\n" * (b"nodeid: %s\n" % node.encode() in nodes[-1])
-    )
-
-
 EDITS: dict[str, Callable[[bytes, str], bytes]] = {
     "token": lambda text, value: text.replace(b"totem {\n", b"totem {\n\ttoken: %s\n" % value.encode(), 1),
     "expected": lambda text, value: text.replace(b"quorum {\n", b"quorum {\n\texpected_votes: %s\n" % value.encode(), 1),
     "garbage": lambda text, value: b"totem {%s\n" % bytes.fromhex(value),
-    "without": lambda text, value: _without(text, value.removeprefix("n")),
+    "without": lambda text, value: without(text, [NodeId(int(value.removeprefix("n")))]),
     "version": lambda text, value: text.replace(b"config_version: ", b"config_version: %s\n#" % value.encode(), 1),
     "long": lambda text, value: text + b"#" * 600_000,
     "latin": lambda text, value: text.replace(

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from corolistener.core.protocol.actions import (
+    CancelFence,
     EditVm,
     Fence,
     KeepDefinitions,
@@ -12,7 +13,6 @@ from corolistener.core.protocol.actions import (
     ReadDefinition,
     ResumeVm,
     ShutDownVm,
-    Spare,
     StartVm,
     StopVm,
     SuspendVm,
@@ -68,7 +68,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return None
         case Fence():
             return f"Fence(n{action.node})"
-        case Spare() | KillNode():
+        case CancelFence() | KillNode():
             return f"{type(action).__name__}(n{action.node})"
         case TellExpected():
             return f"TellExpected({action.votes})"

@@ -1,6 +1,6 @@
 """Faults that roll back or clone ledger files: the machine boots with a file that differs from its last write.
 
-The marks of the file show that a `backup` or a `clone` is not the file written here last (effects/memory_file). A `snapshot`
+The marks of the file show that a `backup` or a `clone` is not the file written here last (effects/ledger_sqlite). A `snapshot`
 rolls back the file, its marks and everything else on the disk, so only other nodes can detect it. No guarantee covers a change
 that no remaining node knows. So a snapshot goes back only to a version that all other disks know to be outdated.
 

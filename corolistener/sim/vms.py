@@ -14,6 +14,7 @@ from corolistener.core.model.needs import stored
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
+    CancelFence,
     DisarmWatchdog,
     EditVm,
     FeedWatchdog,
@@ -22,7 +23,6 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     ResumeVm,
     ShutDownVm,
-    Spare,
     StartVm,
     StopVm,
     SuspendVm,
@@ -225,7 +225,7 @@ class Estate:
             case Fence(node=target):
                 boot = machine.boot
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
-            case Spare():
+            case CancelFence():
                 world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
             case FeedWatchdog():
                 node.watchdog.feed()

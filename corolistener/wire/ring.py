@@ -58,7 +58,7 @@ CHANGES: dict[int, type[edits.Change]] = {
     4: edits.EditNode,
     5: edits.RemoveNode,
     6: edits.SetPriorities,
-    7: edits.Restamp,
+    7: edits.BumpVersion,
     8: edits.AddNodes,
 }
 ORDERS: dict[int, type[requests.Order]] = {

@@ -9,7 +9,7 @@ from daemon.serving import STATUS
 
 from corolistener.cli import hooks
 from corolistener.effects import certificates, keys, units
-from corolistener.effects.whoami import own_addresses
+from corolistener.effects.local_node import own_addresses
 
 DISTRIBUTIONS = b"""totem {
 	version: 2

@@ -13,8 +13,8 @@ from daemon.serving import Told
 
 from corolistener.cli import hooks
 from corolistener.cli.hooks import MARK
-from corolistener.effects.managed import NAME, keep
-from corolistener.effects.vm.texts import writable
+from corolistener.effects.managed_list import NAME, keep
+from corolistener.effects.vm.domain_xml import writable
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import VmName
 

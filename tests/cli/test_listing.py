@@ -10,8 +10,8 @@ from daemon.serving import STATUS, Told
 from corolistener.cli import json_keys, listing, place, unaided
 from corolistener.client import connect_admin
 from corolistener.daemon import settings
-from corolistener.wire import control
 from corolistener.wire import listing as wire_listing
+from corolistener.wire.control import frames as control
 from corolistener.wire.listing import KEYS, table
 
 from .conftest import Type

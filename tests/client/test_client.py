@@ -14,7 +14,7 @@ from daemon.serving import STATUS, Told, serving
 import corolistener.client
 from corolistener.client import Client, ClientError, RequestRefused
 from corolistener.errors import CorolistenerError
-from corolistener.wire.control import encode
+from corolistener.wire.control.frames import encode
 
 
 @pytest.fixture

@@ -62,7 +62,7 @@ def _near(core: Core) -> st.SearchStrategy[messages.Message]:
             **flags,
         ),
         st.builds(messages.Heartbeat, rings, st.integers(0, 20)),
-        st.builds(messages.Released, st.just(s.group.line) | epochs),
+        st.builds(messages.Released, st.just(s.group.epoch) | epochs),
         st.builds(messages.Absent, rings, nodes),
         st.builds(messages.Farewell),
         st.builds(messages.Verdict, nodes, st.just("run-1")),
@@ -73,7 +73,7 @@ def _near(core: Core) -> st.SearchStrategy[messages.Message]:
         st.builds(messages.Unstored, files, st.text(max_size=3)),
         st.builds(messages.Committed, files, files, table, st.booleans()),
         st.builds(messages.Withdrawn, files, files, st.text(max_size=3)),
-        st.builds(messages.Proposed, st.integers(0, 3), st.just(edits.Restamp())),
+        st.builds(messages.Proposed, st.integers(0, 3), st.just(edits.BumpVersion())),
     )
 
 

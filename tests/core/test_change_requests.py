@@ -11,11 +11,11 @@ from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
+    BumpVersion,
     Change,
     EditNode,
     PushText,
     RemoveNode,
-    Restamp,
     RevertTo,
     SetPriorities,
 )
@@ -35,7 +35,7 @@ OFFER = ConfigId(FILE.version + 1, "offered")
         (EditNode(NodeId(2), priority=7), Cause.NODE_EDITED),
         (RemoveNode(NodeId(2)), Cause.NODE_REMOVED),
         (SetPriorities(((NodeId(2), 7),)), Cause.TAKEOVER),
-        (Restamp(), Cause.DIVERGED),
+        (BumpVersion(), Cause.DIVERGED),
     ],
 )
 def test_the_cause_of_a_change(change: Change, cause: Cause) -> None:

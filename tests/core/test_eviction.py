@@ -33,7 +33,7 @@ def master(*instances: Report) -> State:
         s.group.peers[node] = Peer(f"boot-{node}", f"run-{node}", file, disallowed=node == BACK)
     s.group.peers[BACK] = replace(s.group.peers[BACK], inventory=Inventory(instances or (STALE,), complete=True))
     s.quorum = Quorum(RING, True, 2, dict.fromkeys(NODES, 1), expected=3)
-    s.replica.version, s.replica.open, s.replica.reached = Version(8, 0, 7, "run-1"), True, 7
+    s.replica.version, s.replica.open, s.replica.committed = Version(8, 0, 7, "run-1"), True, 7
     s.replica.ledger.take(Rows(placed=(Placed(A, OTHER, 2),)))
     s.role.acting, s.elected.master, s.lease.ends = True, ME, Instant(10**9)
     return s
@@ -101,7 +101,7 @@ def _admitted(s: State) -> None:
 
 
 def _unstable(s: State) -> None:
-    s.replica.reached = -1
+    s.replica.committed = -1
 
 
 def _gone(s: State) -> None:

@@ -50,7 +50,7 @@ def acting(*rows: Placed) -> Core:
     s.group.ring, s.group.ring_nodes, s.group.members, s.group.joined = RING, (ME, OTHER), (ME, OTHER), True
     s.group.peers = {node: Peer(f"boot-{node}", f"run-{node}", FILE) for node in (ME, OTHER)}
     s.quorum.ring, s.quorum.quorate, s.lease.ends = RING, True, Instant(5000)
-    s.replica.version, s.replica.open, s.replica.reached = VERSION, True, 7
+    s.replica.version, s.replica.open, s.replica.committed = VERSION, True, 7
     s.replica.ledger.take(Rows(placed=rows))
     s.instances.known = True
     return core

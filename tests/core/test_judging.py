@@ -14,7 +14,7 @@ from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.operators import orders
 from corolistener.core.placement.inputs import what_if
-from corolistener.core.protocol.actions import DropAddress, KillService, Multicast, ReleaseLock, Spare, SuspendVm
+from corolistener.core.protocol.actions import CancelFence, DropAddress, KillService, Multicast, ReleaseLock, SuspendVm
 from corolistener.core.protocol.events import Outcome, Result, SendingLost
 from corolistener.core.protocol.messages import Hello, Ordered, Refused, Term
 from corolistener.core.protocol.requests import FenceOrder
@@ -117,7 +117,7 @@ def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
 def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> None:
     s = acting().state
     s.replica.close()
-    replication.term_delivered(s, OTHER, Term(s.group.line, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
+    replication.term_delivered(s, OTHER, Term(s.group.epoch, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
     assert s.out.hello
     assert not s.replica.open
 
@@ -138,6 +138,6 @@ def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s = acting().state
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
     agents.spare_returned(s)
-    assert [each for each in s.out.take() if isinstance(each, Spare)] == [Spare(Ticket(1), OTHER)]
+    assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
     agents.spare_returned(s)
     assert s.out.take() == []

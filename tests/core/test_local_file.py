@@ -1,8 +1,8 @@
 """This node's corosync.conf: one write at a time, what the node believes is on disk, and requests for missing texts."""
 
-from corolistener.core.configuration.local_file import ASK_AGAIN_MS, RESTAMP_AGAIN_MS, LocalFile
+from corolistener.core.configuration.local_file import ASK_AGAIN_MS, BUMP_AGAIN_MS, LocalFile
 from corolistener.core.model.config import Cluster, ConfigId, Timing
-from corolistener.core.model.edits import Restamp
+from corolistener.core.model.edits import BumpVersion
 from corolistener.core.protocol.actions import Action, InstallConfig, Multicast, PrepareConfig, ReadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -173,34 +173,34 @@ def test_a_file_changed_by_hand_while_it_is_written_counts_only_if_the_writing_f
 
 def test_a_file_below_what_corosync_runs_with_gets_a_version_above_it() -> None:
     node = Node()
-    node.local_file.restamp(6, (ME,), Instant(0), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(0), node.out)
     assert node.out.take() == []
     node.local_file.running = 5
-    node.local_file.restamp(6, (ME,), Instant(0), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(0), node.out)
     (prepare,) = node.out.take()
     assert isinstance(prepare, PrepareConfig)
-    assert (prepare.base, prepare.version, prepare.change) == (FILES[1].id, 6, Restamp())
-    node.local_file.restamp(6, (ME,), Instant(1), node.out)
+    assert (prepare.base, prepare.version, prepare.change) == (FILES[1].id, 6, BumpVersion())
+    node.local_file.bump_version(6, (ME,), Instant(1), node.out)
     assert node.out.take() == []
     (install,) = node.finish(prepare.ticket, Outcome(Result.DONE, cluster=FILES[6], text=b"text"))
     assert isinstance(install, InstallConfig)
     said = node.finish(install.ticket, done(6))
     assert [type(action).__name__ for action in said] == ["Note"], "nobody is asked to reload"
-    node.local_file.restamp(6, (ME,), Instant(2), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(2), node.out)
     assert node.out.take() == []
 
 
 def test_a_restamp_that_fails_is_tried_again_later() -> None:
     node = Node()
     node.local_file.running = 5
-    node.local_file.restamp(6, (ME,), Instant(0), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(0), node.out)
     (prepare,) = node.out.take()
     assert isinstance(prepare, PrepareConfig)
     (note,) = node.finish(prepare.ticket, FULL)
     assert getattr(note, "code", None) is NoteCode.EFFECT_FAILED
-    node.local_file.restamp(6, (ME,), Instant(RESTAMP_AGAIN_MS - 1), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(BUMP_AGAIN_MS - 1), node.out)
     assert node.out.take() == []
-    node.local_file.restamp(6, (ME,), Instant(RESTAMP_AGAIN_MS), node.out)
+    node.local_file.bump_version(6, (ME,), Instant(BUMP_AGAIN_MS), node.out)
     assert isinstance(node.out.take()[0], PrepareConfig)
 
 

@@ -30,12 +30,12 @@ def test_an_election_that_another_one_follows_at_once_is_settled_in_one_go() -> 
         NodeEntry(REPLICA, priority=10, replication=True),
         NodeEntry(THIRD, priority=30),
     )
-    step = s.group.line.step
+    step = s.group.epoch.step
     reactions.take(s, mastership.choose(s), NOW)
     assert s.elected.master == ME, "not the third one, for whom it would stand back no more"
-    assert s.group.line.step == step + 2
+    assert s.group.epoch.step == step + 2
     reactions.take(s, mastership.choose(s), NOW)
-    assert (s.elected.master, s.group.line.step) == (ME, step + 2)
+    assert (s.elected.master, s.group.epoch.step) == (ME, step + 2)
 
 
 def test_verdicts_on_their_way_are_void_when_the_master_changes() -> None:
@@ -85,7 +85,7 @@ def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -
 def test_a_start_goes_on_while_no_master_can_act() -> None:
     """A daemon that is alone in a quorate ring is elected, but does not have a majority of the votes."""
     s = acting().state
-    s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.line
+    s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.epoch
     s.quorum.votes, s.quorum.needed = {ME: 1, OTHER: 1, THIRD: 1}, 3
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
     reactions.take(s, mastership.choose(s), NOW)

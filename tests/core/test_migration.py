@@ -51,7 +51,7 @@ def outcome(s: State, lost: set[NodeId] | None = None, now: Instant = NOW) -> Pl
     return migration.ended(s, lost or set(), now).get(A.name)
 
 
-LATE = Instant(NOW + migration.LIMBO_MS)
+LATE = Instant(NOW + migration.IN_TRANSIT_MS)
 ASKED = replace(ROW, asked=True)
 THERE, THERE_ANEW = replace(ROW, node=TARGET, to=NodeId(0)), replace(ROW, node=TARGET, to=NodeId(0), generation=5)
 BACK, BACK_ANEW = replace(ROW, to=NodeId(0)), replace(ROW, to=NodeId(0), generation=5)
@@ -172,4 +172,4 @@ def test_waiting_begins_anew_with_every_move() -> None:
     assert migration.ended(s, set(), LATE) == {}
     s.replica.ledger.take(Rows(placed=(ASKED,)))
     assert outcome(s, now=LATE) is None
-    assert migration.due(s) == [Instant(LATE + migration.LIMBO_MS)]
+    assert migration.due(s) == [Instant(LATE + migration.IN_TRANSIT_MS)]

@@ -60,7 +60,7 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
 
 def test_a_vm_that_did_not_arrive_on_one_node_goes_to_another_next() -> None:
     s = line(replace(ROW, asked=True), source=has(Report(A, RUNNING, 4, stuck="no such cpu")))
-    s.planning.in_transit_since[A.name] = type(NOW)(NOW - migration.LIMBO_MS)
+    s.planning.in_transit_since[A.name] = type(NOW)(NOW - migration.IN_TRANSIT_MS)
     back = migration.ended(s, set(), NOW)[A.name]
     s.replica.ledger.take(Rows(placed=(back,)))
     s.planning.retry_now(A.name)

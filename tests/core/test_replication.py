@@ -39,7 +39,7 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
 def test_stable_is_what_a_majority_has_on_disk(said: list[tuple[int, int, bool]], expected: int) -> None:
     """Committed is the highest index that a majority has on disk. Reports from another term do not count."""
     s = acting().state
-    s.replica.open, s.replica.version, s.replica.reached = True, replace(VERSION, opener="us"), -1
+    s.replica.open, s.replica.version, s.replica.committed = True, replace(VERSION, opener="us"), -1
     s.replica.acks.clear()
     s.quorum.expected, s.quorum.device = expected, 0
     s.quorum.votes = {NodeId(node): 1 for node in range(1, 6)}

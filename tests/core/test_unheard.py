@@ -64,6 +64,6 @@ def test_who_leaves_destroys_only_what_others_will_start() -> None:
     instance = s.instances.vms[A.name] = Instance(A, VmState.SUSPENDED, generation=ROW.generation)
     s.mode = Mode.LEAVING
     assert image_locks.locks(s, A.name, instance)
-    s.replica.reached = -1
+    s.replica.committed = -1
     assert not image_locks.locks(s, A.name, instance)
     assert image_locks.leaves_locks(s)

@@ -20,7 +20,7 @@ from corolistener.daemon.budgets import ADMINS
 from corolistener.daemon.connection import REQUESTS
 from corolistener.daemon.control import ControlServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
-from corolistener.wire.control import ADMIN, CLIENT, QUEUED, Decoder, encode
+from corolistener.wire.control.frames import ADMIN, CLIENT, QUEUED, Decoder, encode
 from daemon.serving import STATUS, Told, serving
 
 LIMIT_S = 30

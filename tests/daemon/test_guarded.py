@@ -15,7 +15,7 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.daemon import guarded as module
 from corolistener.daemon.guarded import Guarded
-from corolistener.effects.managed import NAME
+from corolistener.effects.managed_list import NAME
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 

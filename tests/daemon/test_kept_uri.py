@@ -10,7 +10,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
 from corolistener.daemon.kept_uri import with_uri
 from corolistener.daemon.settings import Paths, Settings, Vms
-from corolistener.effects.memory_file import LedgerFile
+from corolistener.effects.ledger_sqlite import LedgerFile
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, Ticket, VmName
 

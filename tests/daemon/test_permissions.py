@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from fuzz.asker import Readers
 
-from corolistener.wire.control import ADMIN, CLIENT, VERBS, Decoder, encode
+from corolistener.wire.control.frames import ADMIN, CLIENT, VERBS, Decoder, encode
 from daemon.serving import Told, serving
 
 MANUAL = (Path(__file__).parents[2] / "docs/client.md").read_text()

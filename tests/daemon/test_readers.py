@@ -17,7 +17,7 @@ from corolistener.daemon.budgets import ADMINS, READERS, SNAPSHOT_S
 from corolistener.daemon.control import ControlServer
 from corolistener.daemon.turns import SAVED_S, Turns
 from corolistener.errors import RequestRefused
-from corolistener.wire.control import ADMIN, CLIENT
+from corolistener.wire.control.frames import ADMIN, CLIENT
 from daemon.serving import STATUS, Told, serving
 
 NOBODY, OTHER = 65534, 65533
@@ -26,7 +26,7 @@ PLACES, PLACES_EACH, HELD = 64, 32, 1 << 20
 VMS: dict[str, Any] = {"vms": [{"name": f"vm{number}" * 20} for number in range(500)], "more": None}
 ASKERS = """
 import sys, socket
-from corolistener.wire.control import Decoder, encode
+from corolistener.wire.control.frames import Decoder, encode
 path, many, times, reads = sys.argv[1], *map(int, sys.argv[2:5])
 clients = []
 for _ in range(many):
@@ -183,7 +183,7 @@ except ConnectionResetError:
 def test_pipelined_requests_are_answered_in_their_order(run_dir: Path) -> None:
     program = f"""
 import socket
-from corolistener.wire.control import Decoder, encode
+from corolistener.wire.control.frames import Decoder, encode
 client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
 client.settimeout(60)
 client.connect({str(run_dir / CLIENT)!r})

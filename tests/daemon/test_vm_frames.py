@@ -20,7 +20,7 @@ from corolistener.core.protocol.requests import (
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.script import Teller
-from corolistener.wire import control
+from corolistener.wire.control import frames as control
 from corolistener.wire.control.requests import order_of, orders
 from corolistener.wire.control.vms import plan_frame, vms_frame
 

@@ -13,11 +13,11 @@ from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
+    BumpVersion,
     Change,
     EditNode,
     PushText,
     RemoveNode,
-    Restamp,
     RevertTo,
     SetPriorities,
 )
@@ -230,18 +230,18 @@ def test_a_node_that_is_away_is_removed(here: Here) -> None:
 
 
 def test_a_restamped_file_differs_in_its_version_alone(here: Here) -> None:
-    assert here.prepare(Restamp(), version=9).text == conf(9)
+    assert here.prepare(BumpVersion(), version=9).text == conf(9)
 
 
 def test_prepare_against_another_base_fails(here: Here) -> None:
-    outcome = here.do(PrepareConfig(T1, ConfigId(4, "0" * 64), 6, Restamp(), MEMBERS))
+    outcome = here.do(PrepareConfig(T1, ConfigId(4, "0" * 64), 6, BumpVersion(), MEMBERS))
     assert outcome.result is Result.FAILED
     assert "somebody changed it" in outcome.why
 
 
 def test_a_missing_file_is_a_failure_in_its_own_words(here: Here) -> None:
     here.path.unlink()
-    outcome = here.do(PrepareConfig(T1, config_id(conf(5)), 6, Restamp(), MEMBERS))
+    outcome = here.do(PrepareConfig(T1, config_id(conf(5)), 6, BumpVersion(), MEMBERS))
     assert (outcome.result, outcome.why) == (Result.FAILED, f"{here.path}: No such file or directory")
 
 

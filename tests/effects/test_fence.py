@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Fence, Spare, Until
+from corolistener.core.protocol.actions import CancelFence, Fence, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects import fence, programs
 from corolistener.effects.fence import Asked, FenceAgents
@@ -427,11 +427,11 @@ def test_a_node_that_is_spared_is_switched_on_if_it_may_just_have_been_switched_
         fencing = asyncio.get_running_loop().create_task(effect.perform(act()))
         await eventually(lambda: len(stage.pids()) == 2)
         fencing.cancel()
-        assert await effect.perform(Spare(Ticket(2), TWO)) == Outcome(Result.DONE)
+        assert await effect.perform(CancelFence(Ticket(2), TWO)) == Outcome(Result.DONE)
         assert fencing.cancelled()
         await eventually(lambda: stage.calls() == calls)
         await eventually(lambda: stage.living() == [])
-        assert await effect.perform(Spare(Ticket(3), TWO)) == Outcome(Result.DONE)
+        assert await effect.perform(CancelFence(Ticket(3), TWO)) == Outcome(Result.DONE)
         await effect.close()
 
     asyncio.run(story())
@@ -444,7 +444,7 @@ def test_a_node_that_nobody_is_switching_off_is_spared_by_doing_nothing(stage: S
     async def story() -> None:
         await effect.perform(act())
         await eventually(lambda: stage.calls() == ["agent off", "agent on"])
-        await effect.perform(Spare(Ticket(2), TWO))
+        await effect.perform(CancelFence(Ticket(2), TWO))
         await effect.close()
 
     asyncio.run(story())

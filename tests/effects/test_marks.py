@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.model.rows import Known, Rows, Version
 from corolistener.core.protocol.actions import Record
 from corolistener.effects import marks
-from corolistener.effects.memory_file import COMPANIONS, NAME, LedgerFile
+from corolistener.effects.ledger_sqlite import COMPANIONS, NAME, LedgerFile
 from corolistener.ids import NodeId, Ticket
 
 HEARD = ((NodeId(2), Version(8, 0, 3, "run")),)

@@ -12,8 +12,8 @@ import pytest
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects.detached import detached
+from corolistener.effects.local_node import node_here, own_addresses
 from corolistener.effects.names import resolved
-from corolistener.effects.whoami import node_here, own_addresses
 from corolistener.ids import NodeId
 
 from .conffiles import conf

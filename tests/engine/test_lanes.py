@@ -5,12 +5,12 @@ import pytest
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
+    CancelFence,
     DropAddress,
     Fence,
     HoldAddress,
     MarkVm,
     MigrateVm,
-    Spare,
     StartService,
     StopService,
     SuspendVm,
@@ -123,7 +123,9 @@ def test_an_agent_at_work_gives_up_when_its_node_is_spared() -> None:
     run = Run()
     until = Until(RING, Instant(5000))
     run.submit(
-        Fence(Ticket(1), NodeId(3), "boot-3", until), Fence(Ticket(2), NodeId(3), "boot-3", until), Spare(Ticket(3), NodeId(3))
+        Fence(Ticket(1), NodeId(3), "boot-3", until),
+        Fence(Ticket(2), NodeId(3), "boot-3", until),
+        CancelFence(Ticket(3), NodeId(3)),
     )
     assert run.effect.cancelled == run.effect.begun[:1]
     assert run.begun == [1, 3]

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from corolistener.client import connect_admin
-from corolistener.wire.control import ADMIN, CLIENT, CLIENT_MOST, MOST, Decoder, FrameError, request_of
+from corolistener.wire.control.frames import ADMIN, CLIENT, CLIENT_MOST, MOST, Decoder, FrameError, request_of
 
 from .model import Model, Sent
 

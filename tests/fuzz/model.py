@@ -7,7 +7,7 @@ from copy import deepcopy
 from random import Random
 from typing import Any, NamedTuple
 
-from corolistener.wire.control import ADMIN, LENGTH, MOST, VERBS
+from corolistener.wire.control.frames import ADMIN, LENGTH, MOST, VERBS
 
 NOBODY = 4_000_000_000
 """The id of no node. Requests about it are refused, so the cluster is the same after a million requests."""

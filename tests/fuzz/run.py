@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from corolistener.wire.control import CLIENT
+from corolistener.wire.control.frames import CLIENT
 
 from .asker import Asker, Wrong
 from .scene import Codes, fuzzed

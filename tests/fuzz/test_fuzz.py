@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.wire.control import LENGTH, VERBS
+from corolistener.wire.control.frames import LENGTH, VERBS
 
 from .model import VALID, Model, Sent, written
 from .run import virtual

@@ -7,7 +7,7 @@ from typing import Any
 from corolistener.cli.status import fetch
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import RequestRefused
-from corolistener.wire.control import RUN_DIRECTORY
+from corolistener.wire.control.frames import RUN_DIRECTORY
 from lab.cluster import Cluster, Node, daemon_argv
 from lab.machine import LIMIT_S
 from lab.texts import CLOUD_IP

@@ -13,7 +13,7 @@ from lab.stories import CALM, FENCING, everything, noted, settled, status
 CROWD = """
 import socket, sys, time
 sys.path.insert(0, sys.argv[1])
-from corolistener.wire.control import encode
+from corolistener.wire.control.frames import encode
 many, asks, reads = map(int, sys.argv[2:5])
 path = "/run/corolistener/client"
 there, bytes_read = [], 0

@@ -15,7 +15,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     ],
     "a broken node starves its watchdog": [(Broken, "quiet", property(lambda self: False))],
     "a blank node names its VMs before it could write anything": [(unlisted, "named", lambda s: True)],
-    "corosync may run with more than the file says": [(LocalFile, "restamp", lambda *_: None)],
+    "corosync may run with more than the file says": [(LocalFile, "bump_version", lambda *_: None)],
     "other settings of members are not told": [(differences, "differences", lambda s: ())],
     "a node without a hypervisor is believed to run nothing": [
         (proofs, "_at_rest", lambda s, node, inventory: True),

@@ -69,7 +69,7 @@ class Operator:
             if s.role.acting and self.turns.get(core) != core.turns:
                 self.turns[core] = core.turns
                 for situation, orders in requests(s):
-                    if (key := (situation, s.replica.reached >= 0, s.replica.proposing)) not in self.tried:
+                    if (key := (situation, s.replica.committed >= 0, s.replica.proposing)) not in self.tried:
                         self.tried.add(key)
                         for order in orders:
                             self.request(copy_of(core), order)

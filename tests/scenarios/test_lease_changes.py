@@ -45,7 +45,7 @@ def test_a_longer_one_waits_until_the_stable_ledger_says_so(world: World) -> Non
     for _ in range(2000):
         world.pass_time(1)
         assert s.lease.ends is not None
-        known = s.replica.ledger.known[N3].lease_ms == 20_000 and s.replica.reached >= 0
+        known = s.replica.ledger.known[N3].lease_ms == 20_000 and s.replica.committed >= 0
         assert known or (s.lease.duration_ms, s.lease.ends - s.pace.last_step <= USUAL_MS) == (USUAL_MS, True)
     assert counted(world) == {20_000}
     assert s.lease.ends - s.pace.last_step > USUAL_MS

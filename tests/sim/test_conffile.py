@@ -54,7 +54,7 @@ CHANGES: list[edits.Change] = [
     edits.RemoveNode(N1),
     edits.RemoveNode(NodeId(7)),
     edits.SetPriorities(((N1, 7), (N4, 70))),
-    edits.Restamp(),
+    edits.BumpVersion(),
 ]
 NAMED = [f"{type(change).__name__}-{number}" for number, change in enumerate(CHANGES)]
 
@@ -87,7 +87,7 @@ def test_an_edited_file_can_only_be_pushed_itself(both: Both) -> None:
     edited = conf(5, more="# by hand\n")
     both.path.write_bytes(edited)
     both.disk.text = edited
-    for change in (edits.PushText(conf(5, more="# other\n")), edits.EditNode(N4, priority=9), edits.Restamp()):
+    for change in (edits.PushText(conf(5, more="# other\n")), edits.EditNode(N4, priority=9), edits.BumpVersion()):
         assert "somebody changed it" in both.carry_out(prepare(change)).why
     assert both.carry_out(prepare(edits.PushText(edited))).text == conf(6, more="# by hand\n")
 
@@ -98,7 +98,7 @@ def test_prepare(both: Both, change: edits.Change) -> None:
 
 
 def test_another_base(both: Both) -> None:
-    assert both.carry_out(prepare(edits.Restamp(), config_id(NEXT))).result is Result.FAILED
+    assert both.carry_out(prepare(edits.BumpVersion(), config_id(NEXT))).result is Result.FAILED
 
 
 def test_install_revert_and_withdraw(both: Both) -> None:

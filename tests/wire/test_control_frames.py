@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.wire import control
-from corolistener.wire.control import ADMIN, CLIENT, LENGTH, MOST, VERBS, Decoder, FrameError, encode, request_of
+from corolistener.wire.control import frames as control
+from corolistener.wire.control.frames import ADMIN, CLIENT, LENGTH, MOST, VERBS, Decoder, FrameError, encode, request_of
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**60), 2**60) | st.text(),
@@ -127,8 +127,9 @@ def test_every_verb_is_described() -> None:
 
 
 def test_the_codec_costs_json_and_struct() -> None:
-    script = "import json, struct, sys; before = set(sys.modules); import corolistener.wire.control\n"
+    script = "import json, struct, sys; before = set(sys.modules); import corolistener.wire.control.frames\n"
     script += "print(sorted(set(sys.modules) - before))"
     new = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
     expected = ["__future__", "corolistener", "corolistener.errors", "corolistener.wire", "corolistener.wire.control"]
+    expected.append("corolistener.wire.control.frames")
     assert eval(new) == expected

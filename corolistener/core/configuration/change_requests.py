@@ -8,11 +8,11 @@ from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
+    BumpVersion,
     Change,
     EditNode,
     PushText,
     RemoveNode,
-    Restamp,
     RevertTo,
     SetPriorities,
 )
@@ -41,7 +41,7 @@ def cause_of(change: Change) -> Cause:
             return Cause.NODE_REMOVED
         case SetPriorities():
             return Cause.TAKEOVER
-        case Restamp():
+        case BumpVersion():
             return Cause.DIVERGED
 
 

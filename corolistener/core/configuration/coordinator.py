@@ -10,7 +10,7 @@ from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
-from corolistener.core.model.edits import Restamp, RevertTo, SetPriorities
+from corolistener.core.model.edits import BumpVersion, RevertTo, SetPriorities
 from corolistener.core.model.priorities import swapped
 from corolistener.core.protocol.actions import Multicast, ReloadConfig
 from corolistener.core.protocol.events import Outcome
@@ -146,7 +146,7 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
     goal = _goal(s, files)
     s.local_file.aim(goal, now)
     if s.transaction.idle and goal is None:
-        s.local_file.restamp(s.changes.highest_version + 1, s.group.present, now, s.out)
+        s.local_file.bump_version(s.changes.highest_version + 1, s.group.present, now, s.out)
     if goal is not None and s.group.settled:
         s.local_file.ask((node for node, file in files.items() if file == goal and node != s.me), now, s.out)
     if not s.role.acting or not s.transaction.idle or not s.group.settled or s.local_file.busy:
@@ -167,14 +167,14 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
 
 def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
     """Try again to restore the previous file. After the last retry the withdrawn file is treated like any other file."""
-    void = s.changes.withdrawn
-    if void is None or now < void.until or s.local_file.file != void.config or s.local_file.busy:
+    file = s.changes.withdrawn
+    if file is None or now < file.until or s.local_file.file != file.config or s.local_file.busy:
         return
-    if void.tries >= WITHDRAW_TRIES:
+    if file.tries >= WITHDRAW_TRIES:
         s.changes.withdrawn = None
         return
-    s.changes.withdrawn = replace(void, until=Instant(now + s.config.timing.rewrite_ms), tries=void.tries + 1)
-    s.local_file.withdrawn(void.config, void.base, s.out)
+    s.changes.withdrawn = replace(file, until=Instant(now + s.config.timing.rewrite_ms), tries=file.tries + 1)
+    s.local_file.withdrawn(file.config, file.base, s.out)
 
 
 def _outdated(s: ConfigurationScope) -> bool:
@@ -216,7 +216,7 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
         case Meaning.NEXT:
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
-            _begin(s, Request(Cause.DIVERGED, Restamp()))
+            _begin(s, Request(Cause.DIVERGED, BumpVersion()))
         case Meaning.IN_FORCE:
             _swap_priorities(s)
         case Meaning.OUTDATED:

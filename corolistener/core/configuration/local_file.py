@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.config import Cluster, ConfigId, Timing
-from corolistener.core.model.edits import Restamp, RevertTo
+from corolistener.core.model.edits import BumpVersion, RevertTo
 from corolistener.core.protocol.actions import InstallConfig, Multicast, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -18,7 +18,7 @@ from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 ASK_AGAIN_MS = 2000
-RESTAMP_AGAIN_MS = 30_000
+BUMP_AGAIN_MS = 30_000
 
 
 class Meaning(Enum):
@@ -81,7 +81,7 @@ class LocalFile:
     serving: ConfigId | None = None
     alone: Ticket | None = None
     reload_alone: bool = False
-    restamp_at: Instant = Instant(0)
+    bump_at: Instant = Instant(0)
     seen: Cluster | None = None
     why: str = ""
     """Why the last write failed."""
@@ -131,7 +131,7 @@ class LocalFile:
     def deadline(self) -> list[Instant]:
         """Return when to request the text again, or to give the file a version that corosync accepts."""
         asks, stale = self.target is not None and not self.busy, self.running > self.file.version
-        return [self.ask_at] * asks + [self.restamp_at] * stale
+        return [self.ask_at] * asks + [self.bump_at] * stale
 
     def wanted(self, message: Wanted, out: Out) -> None:
         """Send the text to a member that requests it. One text in flight answers all requests until its delivery."""
@@ -165,12 +165,12 @@ class LocalFile:
         self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
-    def restamp(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
+    def bump_version(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
         """Raise the file's version if corosync runs with a higher one. `version` must never have been used."""
-        if self.running > self.file.version and not self.busy and self.alone is None and now >= self.restamp_at:
-            self.restamp_at = Instant(now + RESTAMP_AGAIN_MS)
+        if self.running > self.file.version and not self.busy and self.alone is None and now >= self.bump_at:
+            self.bump_at = Instant(now + BUMP_AGAIN_MS)
             self.reload_alone, self.alone = False, out.ticket(Owner.LOCAL_FILE)
-            out.do(PrepareConfig(self.alone, self.file, version, Restamp(), members))
+            out.do(PrepareConfig(self.alone, self.file, version, BumpVersion(), members))
 
     def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:
         """Process the outcome of an action. Return False if this object did not start the action."""

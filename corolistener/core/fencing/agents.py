@@ -6,7 +6,7 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Proven
-from corolistener.core.protocol.actions import Fence, Spare, Until
+from corolistener.core.protocol.actions import CancelFence, Fence, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
@@ -67,7 +67,7 @@ def spare_returned(s: FencingScope) -> None:
         if attempt.ticket is not None and not attempt.spared and presence.here(s, node):
             attempt.spared = True
             s.out.note(NoteCode.FENCE_REFUSED, node=node, why="returned")
-            s.out.do(Spare(s.out.ticket(), node))
+            s.out.do(CancelFence(s.out.ticket(), node))
 
 
 def _judge(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> None:

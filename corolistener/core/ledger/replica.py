@@ -12,12 +12,12 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 class Replica:
     """This node's replica of the ledger. `open`: changes delivered in this view apply to it.
     `changed`: the index in this term at which each VM's row last changed. `acks`: the version that each member reported as
-    stored on its disk. `stored`: the version on this node's disk. `reached`: see `replication.committed`."""
+    stored on its disk. `stored`: the version on this node's disk. `committed`: see `replication.committed`."""
 
     ledger: Ledger = field(default_factory=Ledger)
     version: Version = Version()
     open: bool = False
-    reached: int = -1
+    committed: int = -1
     sure: frozenset[NodeId] = frozenset()
     """The nodes in the ledger when it was last fully committed, or when this node loaded it from the disk or a new term."""
     changed: dict[VmName, int] = field(default_factory=dict)
@@ -61,7 +61,7 @@ class Replica:
     def close(self) -> None:
         """Close the replica, because the view has changed. It accepts no changes before the next term opens."""
         self.open = self.proposing = self.trusted = False
-        self.opening, self.reached = None, -1
+        self.opening, self.committed = None, -1
         self.acks.clear()
         self.changed.clear()
 

@@ -58,7 +58,7 @@ def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 def committed(s: LedgerScope) -> int:
     """Return the committed index in this term; -1 if not even the term's opening is committed."""
-    return s.replica.reached
+    return s.replica.committed
 
 
 def count(s: LedgerScope) -> None:
@@ -66,13 +66,13 @@ def count(s: LedgerScope) -> None:
     replica = s.replica
     if not replica.open:
         return
-    version, least = replica.version, replica.reached  # acknowledgements up to this index change nothing
+    version, least = replica.version, replica.committed  # acknowledgements up to this index change nothing
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and same_term(ack, version)]
     have = set[NodeId]()
     for index, node in sorted(acks, reverse=True):
         have.add(node)
         if enough(s, have):
-            replica.reached = index
+            replica.committed = index
             if index == version.index:
                 replica.sure = frozenset(replica.ledger.known)
             return
@@ -129,7 +129,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     replica = s.replica
     if sender == s.me:
         replica.opening = None
-    if message.line != s.group.line or replica.open or not s.group.settled or s.me not in s.group.peers:
+    if message.line != s.group.epoch or replica.open or not s.group.settled or s.me not in s.group.peers:
         return
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
@@ -230,7 +230,7 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
 
 def _open(s: LedgerScope, now: Instant) -> None:
     replica, group = s.replica, s.group
-    if replica.open or replica.opening == group.line or not group.settled or s.me not in group.peers:
+    if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
     if not s.quorate or not s.lease.valid(now):
         return
@@ -243,9 +243,9 @@ def _open(s: LedgerScope, now: Instant) -> None:
     if s.me != min(node for node, version in versions.items() if version == newest):
         return
     whole = any(version != newest for version in versions.values())
-    replica.opening = group.line
+    replica.opening = group.epoch
     rows = replica.ledger.rows() if whole else EMPTY
-    term = Term(group.line, replica.version, s.config.incarnation, rows, whole)
+    term = Term(group.epoch, replica.version, s.config.incarnation, rows, whole)
     s.out.do(Multicast(term))
 
 

@@ -3,7 +3,7 @@
 A committed change is on the disks of a majority. So every majority of disks has it, if no disk loses data or returns to an
 older state. If a node's disk did so, the node is *doubted*. There are two ways to detect this:
 
-- The node reports it: the marks in its file do not match (effects/memory_file), so the file was restored or copied.
+- The node reports it: the marks in its file do not match (effects/ledger_sqlite), so the file was restored or copied.
 - Another member remembers that the node announced a newer version than it has now. Each node stores the versions that the
   others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
 

@@ -39,8 +39,8 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if peer is None or not s.group.settled:
         return
     able = Able(ability.unable, agents.unfenced(s))
-    if Able(peer.unable, peer.unfenced) != able and ability.told != (s.group.line, able):
-        ability.told = s.group.line, able
+    if Able(peer.unable, peer.unfenced) != able and ability.told != (s.group.epoch, able):
+        ability.told = s.group.epoch, able
         s.out.do(Multicast(able))
 
 

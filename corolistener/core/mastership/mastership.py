@@ -271,8 +271,8 @@ def say(s: MastershipScope, now: Instant) -> None:
     if not s.group.settled:
         return
     if s.mode is Mode.RUNNING and not s.role.acting and not held and s.elected.master != s.me and _believed_to_hold(s):
-        s.role.released = s.group.line
-        s.out.do(Multicast(Released(s.group.line)))
+        s.role.released = s.group.epoch
+        s.out.do(Multicast(Released(s.group.epoch)))
     # A service that waits for a proof must not keep returned nodes in quarantine: their VMs would stay suspended.
     ready = s.duties.taken(s.config.cloud is not None) or not cleared(s, now)
     if s.role.acting and ready and s.transaction.idle:
@@ -287,7 +287,7 @@ def _blind(s: MastershipScope) -> bool:
 def _believed_to_hold(s: MastershipScope) -> bool:
     """Return whether other members wait for this node to release its duties, and it has not sent `Released` in this view."""
     peer = s.group.peers.get(s.me)
-    return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.line
+    return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.epoch
 
 
 def _admit(s: MastershipScope) -> None:
@@ -320,7 +320,7 @@ def _leave(s: MastershipScope, now: Instant) -> None:
 
 def forget(s: MastershipScope, now: Instant) -> None:
     """Remove possible holders that can no longer run the service. Only a member of the primary view can know that."""
-    if s.quorate and s.standing.epoch == s.group.line:
+    if s.quorate and s.standing.epoch == s.group.epoch:
         for node in [node for node in s.holders.possible if node != s.me and over(s, node, now)]:
             del s.holders.possible[node]
 

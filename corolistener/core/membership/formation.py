@@ -1,4 +1,4 @@
-"""View formation decides which daemons share one view, and how that view changes. The code calls the view `line`.
+"""View formation decides which daemons share one view, and how that view changes.
 
 CPG transports no priorities. So every daemon sends a Hello whenever a daemon may have joined, and the view is computed from
 these Hellos alone. All members receive the same Hellos in the same order and compute the same view. If a view only loses

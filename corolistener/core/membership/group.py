@@ -22,8 +22,8 @@ class Group:
     """This node's knowledge of the ring, the CPG group, the open round and the view.
 
     `members`: the group as CPG reports it. `down`: nodes that CPG reported as down, until the new ring is known. CPG reports
-    the group first and the ring last, so nothing is decided in between. `sent`: identifies this node's Hello in flight. `line`:
-    the epoch of this view; it advances with every delivered change of the view or its master. `unawaited`: nodes of this
+    the group first and the ring last, so nothing is decided in between. `sent`: identifies this node's Hello in flight.
+    `epoch`: of this view; it advances with every delivered change of the view or its master. `unawaited`: nodes of this
     ring and group that no round waits for until they send a Hello. `committed`: the newest configuration committed in this ring
     and group.
     """
@@ -49,7 +49,7 @@ class Group:
     declared: dict[NodeId, Instant] = field(default_factory=dict)
     spoke: dict[NodeId, Instant] = field(default_factory=dict)
     """When a part of a long message last arrived from each node. That message may be its Hello, or its Hello may follow."""
-    line: Epoch = Epoch()
+    epoch: Epoch = Epoch()
     formed_once: bool = False
     ring_wall_s: int = 0
     gone: dict[NodeId, str] = field(default_factory=dict)
@@ -141,7 +141,7 @@ class Group:
         self._fresh()
         self.down.clear()
         lost = self._lose(node for node in {*self.peers, *self.pending} if node not in event.nodes)
-        self.line = Epoch(event.ring.seq, 0)
+        self.epoch = Epoch(event.ring.seq, 0)
         self.seen = dict.fromkeys(self.peers, now)
         if grew or self.open or self.me not in self.peers:
             self.open_round(now)
@@ -175,7 +175,7 @@ class Group:
 
     def step(self) -> None:
         """Advance the epoch, because the view or its master has changed within the ring."""
-        self.line = replace(self.line, step=self.line.step + 1)
+        self.epoch = replace(self.epoch, step=self.epoch.step + 1)
 
     def lose(self, node: NodeId) -> bool:
         """Remove a node that left or was declared absent. Return False if it was neither in the view nor pending."""
@@ -273,7 +273,7 @@ class Group:
         self.pending = {node: self.pending.get(node, now) for node in formed.pending if node in self.ring_nodes}
         self.seen = dict.fromkeys(self.peers, now)
         self.declared.clear()
-        self.line = formed.epoch
+        self.epoch = formed.epoch
         self.formed_once = True
         self.news += 1
         return formed

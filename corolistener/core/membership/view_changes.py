@@ -194,7 +194,7 @@ def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
     """Record that the sender released its duties. The message is valid only in its view: the sender may retake them later."""
     peer = s.group.peers.get(sender)
-    if peer is not None and message.line == s.group.line:
+    if peer is not None and message.line == s.group.epoch:
         s.group.peers[sender] = replace(peer, holding=False)
         yield ServiceReleased(sender)
 
@@ -239,7 +239,7 @@ def keep_up(s: MembershipScope, now: Instant) -> Facts:
 def _belong(s: MembershipScope) -> Facts:
     """Take part in a quorate view.
     If two partitions can both be quorate (two_node), the view is primary only while no unreachable node may be serving."""
-    if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.reached):
+    if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
     if not s.out.hello:
         s.standing.lease_expired = False
@@ -249,7 +249,7 @@ def _belong(s: MembershipScope) -> Facts:
         s.standing.primary_joined = True
         yield PrimaryViewJoined()
     if s.quorum.exclusive or not any(since is not None for node, since in s.holders.possible.items() if node != s.me):
-        s.standing.epoch = s.group.line
+        s.standing.epoch = s.group.epoch
         s.standing.held_resources = s.standing.held_resources and s.group.peers[s.me].disallowed
 
 

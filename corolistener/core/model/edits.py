@@ -62,8 +62,8 @@ class SetPriorities:
 
 
 @dataclass(frozen=True, slots=True)
-class Restamp:
+class BumpVersion:
     """Give the current file a new version, for example because two files had the same version."""
 
 
-Change = PushText | RevertTo | AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | Restamp
+Change = PushText | RevertTo | AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | BumpVersion

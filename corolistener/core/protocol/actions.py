@@ -315,7 +315,7 @@ class Fence:
 
 
 @dataclass(frozen=True, slots=True)
-class Spare:
+class CancelFence:
     """Stop the fencing of a node that is back. Switch it on again if an agent may have switched it off. Lane `fence:NODE`."""
 
     ticket: Ticket
@@ -389,7 +389,7 @@ TicketedAction = (
     | KeepDefinitions
     | ReadDefinition
     | Fence
-    | Spare
+    | CancelFence
     | KillNode
     | TellExpected
     | StopCorosync

@@ -4,6 +4,7 @@ from typing import Literal, assert_never
 
 from corolistener.core.protocol.actions import (
     AnnounceAddress,
+    CancelFence,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -24,7 +25,6 @@ from corolistener.core.protocol.actions import (
     ReloadConfig,
     ResumeVm,
     ShutDownVm,
-    Spare,
     StartService,
     StartVm,
     StopService,
@@ -57,7 +57,7 @@ def family_of(action: TicketedAction) -> Family:
             return "store"
         case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
             return "vm"
-        case Fence() | Spare():
+        case Fence() | CancelFence():
             return "fence"
         case FeedWatchdog() | DisarmWatchdog():
             return "watchdog"
@@ -74,7 +74,7 @@ def lane_of(action: TicketedAction) -> str:
             return f"vm:{action.vm.name}"
         case ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
             return f"vm:{action.name}"
-        case Fence() | Spare():
+        case Fence() | CancelFence():
             return f"fence:{action.node}"
         case _:
             return family_of(action)

@@ -21,7 +21,7 @@ AGAIN_MS = 60_000
 """Retry interval for a VM that could not be moved, or that no node can keep running."""
 PASSING = (Pause.BUSY.value, Pause.STARTING.value)
 """The temporary causes of a pause. A move during such a pause would lose the VM's memory."""
-LIMBO_MS = 5000
+IN_TRANSIT_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
 
 
@@ -63,7 +63,7 @@ def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     """Return `row` if the target node surely has no instance. Else return a row to write first, or None to wait.
 
     The source's hypervisor sends the instance. The target's daemon may have reported none before it arrived, and stalled since.
-    So a changed row makes both nodes report again, and late reports of the hypervisor may take LIMBO_MS.
+    So a changed row makes both nodes report again, and late reports of the hypervisor may take IN_TRANSIT_MS.
     """
     if not row.live or row.to in lost:
         return row
@@ -97,8 +97,8 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 
 
 def _waited(s: RecoveryScope, row: Placed, now: Instant) -> bool:
-    """Return whether the master has waited LIMBO_MS for reports about this VM."""
-    return now >= s.planning.in_transit_since.setdefault(row.vm.name, now) + LIMBO_MS
+    """Return whether the master has waited IN_TRANSIT_MS for reports about this VM."""
+    return now >= s.planning.in_transit_since.setdefault(row.vm.name, now) + IN_TRANSIT_MS
 
 
 def _told(s: RecoveryScope, row: Placed) -> Placed:
@@ -183,7 +183,7 @@ def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: in
 
 def due(s: RecoveryScope) -> list[Instant]:
     """Return when the master must look again at moves that failed or wait for reports."""
-    return [*s.planning.retry_at.values(), *(Instant(since + LIMBO_MS) for since in s.planning.in_transit_since.values())]
+    return [*s.planning.retry_at.values(), *(Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())]
 
 
 def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:

@@ -51,7 +51,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     proven = proofs.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
     due = [at for at in migration.due(s) if now >= at]
-    if s.planning.considered.changed(s.replica.version, s.group.line, s.group.news, proven, due):
+    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due):
         old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
         lost = {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
         # Only one kind of change at a time: each plan assumes that no other change uses capacity.

@@ -21,7 +21,7 @@ def leaves_locks(s: VmsScope) -> bool:
 def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if other nodes may start this VM after `Farewell`, by this node's replica of the ledger, committed or not.
 
-    From then on the instance's memory is outdated, so nothing is lost. No node starts a VM that is frozen or shut down. A rogue
+    From then on the instance's memory is outdated, so nothing is lost. No node starts a VM that is shut down. A rogue
     instance belongs to its user. An instance that was already outdated does not delay the leave. A node that no other node
     hears keeps its instances, because its `Farewell` has no effect. `ring_nodes` counts because a node may be alone in the
     group between two rings, and the members of the next ring hear it.

@@ -110,7 +110,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     elif ready:
         instances.held, s.instances.taken_in = False, True
     here = (
-        s.group.line,
+        s.group.epoch,
         s.group.settled,
         s.mode,
         stopping(s, now),

@@ -29,14 +29,14 @@ from corolistener.core.protocol.events import (
     Result,
 )
 from corolistener.effects.detached import detached
-from corolistener.effects.vm import acts, leftovers
-from corolistener.effects.vm.ends import Ends
+from corolistener.effects.vm import leftovers, operations
+from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
 from corolistener.effects.vm.files import EVERY_S, DefinitionFiles
-from corolistener.effects.vm.flights import Flights, VmAction, name_of
-from corolistener.effects.vm.lines import Domain, Fault, Lines, Told, plainly, within, words
-from corolistener.effects.vm.room import Room
+from corolistener.effects.vm.inflight import Flights, VmAction, name_of
+from corolistener.effects.vm.inspection import Rules, Sight, find_pools, look, read, survey
+from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.sight import Rules, Sight, find_pools, look, read, survey
+from corolistener.effects.vm.stop_causes import Ends
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -312,7 +312,7 @@ class Hypervisor:
             runs = sight.observed is not None and sight.observed.state is VmState.RUNNING
             if not runs or sight.text or sight.why or was is None or was.uuid != sight.uuid or not was.text:
                 continue
-            await within(LOOK_S, partial(acts.define, lines, was.text))
+            await within(LOOK_S, partial(operations.define, lines, was.text))
             if (anew := await within(LOOK_S, partial(look, lines, self._rules, name))) is not None:
                 sights[name] = anew
             self._told("vm-definition-restored", {"vm": name})
@@ -431,7 +431,7 @@ class Hypervisor:
 
     async def _stop_autostart(self, lines: Lines, name: VmName) -> None:
         with contextlib.suppress(Fault, TimeoutError):  # tried again when the VM is read again
-            await within(LOOK_S, lambda: acts.stop_autostart(lines, name))
+            await within(LOOK_S, lambda: operations.stop_autostart(lines, name))
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
         """The VMs that libvirt knows and that are not ours, with the reason."""
@@ -462,7 +462,7 @@ class Hypervisor:
         try:
             outcome = await self._until_lost(flight)
         except Fault as error:
-            if isinstance(action, StartVm) and error.code in acts.HOPELESS:
+            if isinstance(action, StartVm) and error.code in operations.HOPELESS:
                 return Outcome(Result.REFUSED, str(error))
             raise EffectError(kind, str(error)) from error
         for fact, why in outcome.facts:

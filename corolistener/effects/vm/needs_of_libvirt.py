@@ -7,7 +7,7 @@ from xml.etree.ElementTree import Element, SubElement
 
 import libvirt
 
-from corolistener.effects.vm.lines import Connection, code
+from corolistener.effects.vm.connections import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. A single feature is tested by adding it to this model."""

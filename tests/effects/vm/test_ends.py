@@ -3,7 +3,7 @@
 import libvirt
 import pytest
 
-from corolistener.effects.vm.ends import SHUT_DOWN_S, STOPPED_S, Ends
+from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
 from corolistener.ids import VmName
 
 WEB = VmName("web")

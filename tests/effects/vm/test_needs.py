@@ -12,7 +12,7 @@ from lab.hypervisor import domain_xml
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.detached import detached
-from corolistener.effects.vm import room
+from corolistener.effects.vm import node_capacity
 
 from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
 
@@ -66,7 +66,7 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
 
     async def story() -> None:
         async with opened(pretended):
-            monkeypatch.setattr(room, "detached", counted)
+            monkeypatch.setattr(node_capacity, "detached", counted)
             pretended.effect_.need(frozenset(f"file {tmp_path}/{number}" for number in range(3000)))
             await eventually(lambda: lacks(pretended) == {"file"}, lambda: lacks(pretended))
             assert 0 < len(started) < 10

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from corolistener.core.model.needs import needs_of
 from corolistener.core.protocol.requests import Policy
+from corolistener.effects.vm.domain_xml import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
+from corolistener.effects.vm.inspection import Rules, judge
 from corolistener.effects.vm.settings import Manage, VmSettings, target
-from corolistener.effects.vm.sight import Rules, judge
 from corolistener.effects.vm.storages import Disk, reached, storage_of
-from corolistener.effects.vm.texts import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
 from corolistener.ids import NodeId, VmName
 
 ME = NodeId(2)

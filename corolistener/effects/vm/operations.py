@@ -17,10 +17,10 @@ from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import texts
-from corolistener.effects.vm.lines import ALONE, Connection, Domain, Lines, code, words
+from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm.connections import ALONE, Connection, Domain, Lines, code, words
+from corolistener.effects.vm.inspection import DEFINITION, find, saved, working
 from corolistener.effects.vm.settings import Target
-from corolistener.effects.vm.sight import DEFINITION, find, saved, working
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
@@ -144,8 +144,8 @@ def _defined(call: Call, connection: Connection, domain: Domain | None, action: 
         raise EffectError("StartVm", f"it runs here under another name, {other.name()}")
     if domain is not None:
         here = domain.XMLDesc(DEFINITION)
-        if wanted in ("", texts.digest(texts.canonical(here))):
-            optional = texts.optional_media(here)
+        if wanted in ("", domain_xml.digest(domain_xml.canonical(here))):
+            optional = domain_xml.optional_media(here)
             return domain if optional == here else connection.defineXML(optional)
     try:
         found = text(action.vm.name, wanted) if wanted else b""
@@ -156,10 +156,10 @@ def _defined(call: Call, connection: Connection, domain: Domain | None, action: 
     call.step("StartVm")
     for old in (domain, other):
         if old is not None:
-            keep(VmName(old.name()), texts.canonical(old.XMLDesc(DEFINITION)))
+            keep(VmName(old.name()), domain_xml.canonical(old.XMLDesc(DEFINITION)))
     if other is not None:
         _undefine(other)  # if this fails, `defineXML` raises the reason
-    return connection.defineXML(texts.optional_media(found.decode()))
+    return connection.defineXML(domain_xml.optional_media(found.decode()))
 
 
 def _same(connection: Connection, action: StartVm) -> Domain | None:
@@ -188,11 +188,11 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
     """Label the running instance, not the definition. The label ends with the instance, so an instance that is started by hand
     does not inherit it. An empty label is removed."""
     if not (generation or suspended or ending):
-        domain.setMetadata(ELEMENT, None, None, texts.COPY, LIVE)
+        domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, LIVE)
         return
-    definition = texts.digest(texts.canonical(domain.XMLDesc(DEFINITION))) if domain.isPersistent() else ""
-    element = texts.copy_element(generation, definition, suspended, ending, domain.ID())
-    domain.setMetadata(ELEMENT, element, texts.COPY_KEY, texts.COPY, LIVE)
+    definition = domain_xml.digest(domain_xml.canonical(domain.XMLDesc(DEFINITION))) if domain.isPersistent() else ""
+    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID())
+    domain.setMetadata(ELEMENT, element, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
 def mark(call: Call, action: MarkVm) -> Outcome:
@@ -264,8 +264,8 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
 def _unlabel(domain: Domain, by: str) -> None:
     """Remove a stale pause label. It would later report that the user, or this node, wants the VM suspended."""
     with contextlib.suppress(libvirt.libvirtError):
-        if f'suspended="{by}"' in domain.metadata(ELEMENT, texts.COPY, LIVE):
-            _mark(domain, texts.content(domain.XMLDesc(0)).generation)
+        if f'suspended="{by}"' in domain.metadata(ELEMENT, domain_xml.COPY, LIVE):
+            _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
 
 
 def _starts(reason: int) -> bool:
@@ -342,7 +342,7 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
             return ABSENT
         call.step("ShutDownVm")
         with contextlib.suppress(libvirt.libvirtError):  # a restarted daemon must know that it requested the shutdown
-            _mark(domain, texts.content(domain.XMLDesc(0)).generation, ending=True)
+            _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
         domain.shutdown()
     return DONE
 
@@ -353,12 +353,12 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         if domain is None or not active(domain):
             raise EffectError("MigrateVm", "there is no copy of it here")
         call.step("MigrateVm")
-        _mark(domain, texts.content(domain.XMLDesc(0)).generation)  # the definition may have changed since the start
+        _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)  # the definition may have changed since the start
         call.step("MigrateVm")  # marking may have waited for libvirt's lock
         flags = MIGRATE | (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
         if not domain.isPersistent():
             flags &= ~libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
-        there = texts.optional_media(domain.XMLDesc(MIGRATABLE))
+        there = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
         parameters = {libvirt.VIR_MIGRATE_PARAM_URI: to.data, libvirt.VIR_MIGRATE_PARAM_DEST_XML: there}
         try:
             domain.migrateToURI3(to.uri, parameters, flags)
@@ -386,11 +386,11 @@ def edit(call: Call, action: EditVm) -> Outcome:
         domain = find(connection, action.name)
         if domain is None or is_other(domain, action.uuid):
             raise EffectError("EditVm", "it is not defined here")
-        old = texts.content(domain.XMLDesc(DEFINITION)).policy
-        element = texts.vm_element(texts.merged(old, action.policy))
+        old = domain_xml.content(domain.XMLDesc(DEFINITION)).policy
+        element = domain_xml.vm_element(domain_xml.merged(old, action.policy))
         where = (CONFIG if domain.isPersistent() else 0) | (LIVE if active(domain) else 0)
         with contextlib.suppress(libvirt.libvirtError) if element is None else contextlib.nullcontext():
-            domain.setMetadata(ELEMENT, element, texts.VM_KEY if element else None, texts.VM, where)
+            domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY if element else None, domain_xml.VM, where)
     return DONE
 
 

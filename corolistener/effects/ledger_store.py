@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
-from corolistener.effects.memory_file import LedgerFile
+from corolistener.effects.ledger_sqlite import LedgerFile
 
 T = TypeVar("T")
 Aside = Callable[[Path, str], None]

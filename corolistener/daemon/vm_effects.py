@@ -36,7 +36,7 @@ WATCHDOG = "watchdog"
 """The name under which systemd keeps the watchdog's file descriptor."""
 
 
-class Estate:
+class VmEffects:
     """The effects for VMs. `observe` takes events for the core. `changed` is called when this node's capacity has changed.
     `kept`: file descriptors of a former process, by name. `device`: the watchdog's device."""
 
@@ -144,7 +144,7 @@ class Estate:
 
         If a watchdog is required but missing, the daemon runs, but the node gets no VMs.
         """
-        shelved, timeout_ms = await self.definitions.recall(), 0
+        listed, timeout_ms = await self.definitions.recall(), 0
         try:
             timeout_ms = await self.watchdog.open()
             found = dict(self.watchdog.found)
@@ -157,7 +157,7 @@ class Estate:
             self._log.say("watchdog-missing", why=f"{error.why}; this node is given no vms")
         if self.hypervisor is not None:
             await self.hypervisor.open()
-        return [shelved, WatchdogArmed(timeout_ms)]
+        return [listed, WatchdogArmed(timeout_ms)]
 
     async def close(self) -> None:
         """Close all effects. The VMs and the watchdog stay as they are."""

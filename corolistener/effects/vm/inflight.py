@@ -13,11 +13,11 @@ from typing import TypeVar
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Outcome
 from corolistener.effects.detached import detached
-from corolistener.effects.vm import acts
-from corolistener.effects.vm.acts import Call, Guard, Keep, Text
-from corolistener.effects.vm.ends import SHUT_DOWN_S, STOPPED_S, Ends
-from corolistener.effects.vm.lines import Fault, Lines, plainly
+from corolistener.effects.vm import operations
+from corolistener.effects.vm.connections import Fault, Lines, plainly
+from corolistener.effects.vm.operations import Call, Guard, Keep, Text
 from corolistener.effects.vm.settings import VmSettings, target
+from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
@@ -71,22 +71,22 @@ class Flights:
             case StartVm():
                 if not self.rogue(action.vm.name, StopVm):
                     ends.begin(action.vm.name)
-                return await self._fly(action, call, lambda: acts.start(call, action, text, keep), slow=True)
+                return await self._fly(action, call, lambda: operations.start(call, action, text, keep), slow=True)
             case ResumeVm():
-                return await self._fly(action, call, lambda: acts.resume(call, action))
+                return await self._fly(action, call, lambda: operations.resume(call, action))
             case SuspendVm():
                 return await self._suspend(action, call)
             case StopVm():
                 return await self._stop(action, call, ends)
             case MarkVm():
-                return await self._fly(action, call, lambda: acts.mark(call, action))
+                return await self._fly(action, call, lambda: operations.mark(call, action))
             case MigrateVm():
                 return await self._migrate(action, call, settings)
             case ShutDownVm():
                 ends.ask(action.name, SHUT_DOWN_S)
-                return await self._fly(action, call, lambda: acts.shut_down(call, action), slow=True)
+                return await self._fly(action, call, lambda: operations.shut_down(call, action), slow=True)
             case EditVm():
-                return await self._fly(action, call, lambda: acts.edit(call, action), slow=True)
+                return await self._fly(action, call, lambda: operations.edit(call, action), slow=True)
 
     async def _fly(
         self,
@@ -136,7 +136,7 @@ class Flights:
             risky = self._others(name, call, ResumeVm, MigrateVm)
             migrating = bool(self._others(name, call, MigrateVm))
             starting = bool(self._others(name, call, StartVm))
-            outcome = await self._fly(action, call, partial(acts.suspend, call, action, starting, migrating))
+            outcome = await self._fly(action, call, partial(operations.suspend, call, action, starting, migrating))
             if not risky:
                 return outcome
             await asyncio.wait({each.task for each in risky}, timeout=ABORT_S)
@@ -147,7 +147,7 @@ class Flights:
             each.call.given_up.set()
 
         def stop() -> Outcome:
-            return acts.stop(call, action)
+            return operations.stop(call, action)
 
         while True:
             risky = self._others(name, call, StartVm, ResumeVm, MigrateVm)
@@ -166,9 +166,9 @@ class Flights:
         self.progress[action.name] = (0, 0)
         watch = loop.create_task(self._follow(action.name, call.lines))
         try:
-            return await self._fly(action, call, lambda: acts.migrate(call, action, to), slow=True)
+            return await self._fly(action, call, lambda: operations.migrate(call, action, to), slow=True)
         except asyncio.CancelledError:
-            loop.create_task(detached(plainly(lambda: acts.abort(call.lines, action.name)))).add_done_callback(_heard)
+            loop.create_task(detached(plainly(lambda: operations.abort(call.lines, action.name)))).add_done_callback(_heard)
             raise
         finally:
             watch.cancel()
@@ -178,7 +178,7 @@ class Flights:
         with contextlib.suppress(Fault):
             while True:
                 await asyncio.sleep(PROGRESS_S)
-                found = await detached(plainly(lambda: acts.progress(lines, name)))
+                found = await detached(plainly(lambda: operations.progress(lines, name)))
                 if found is not None:
                     self.progress[name] = found
 

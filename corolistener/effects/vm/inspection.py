@@ -13,10 +13,10 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.lines import Connection, Domain, Fault, Lines, code
+from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
+from corolistener.effects.vm.domain_xml import Content, canonical, content, digest
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
-from corolistener.effects.vm.texts import Content, canonical, content, digest
 from corolistener.ids import NodeId, VmName
 
 LOOKS_MOST = 5

@@ -1,0 +1,276 @@
+"""Control frames: the protocol between local programs and the daemon, on the daemon's two sockets.
+
+A frame is a 4-byte big-endian length and that many bytes of JSON, one object, at most MOST bytes. A client sends a request
+
+    {"id": 1, "verb": "status", "args": {}}                      "args" may be left out
+
+and gets any number of progress frames and then exactly one answer, all with its id:
+
+    {"id": 1, "progress": {"code": "offered", "version": 7}}     codes and their fields: PROGRESS
+    {"id": 1, "ok": {...}}
+    {"id": 1, "error": {"code": "not-permitted", "text": "..."}}  `code` is stable, `text` is human-readable
+
+Answers to different ids may arrive in any order. A frame that is not a valid request gets the error `bad-frame`, with the
+frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
+after that error, because the start of the next frame is unknown.
+
+The table below lists verbs and their arguments. Nodes are given by id, groups by name. All verbs except the last four need
+the admin socket.
+
+- The config-* and node-* verbs are cluster-wide transactions. They send progress frames, and return {version, stored, of,
+  probation_ms}: the new config_version, how many of the members have stored it, and the period in which the loss of a node or
+  of quorum rolls it back. If the cluster cannot lose another vote without losing quorum, they also return {votes, needed}: the
+  votes present, and the votes needed for quorum.
+- fence-confirm, panic and recover change the ledger. They return {in_force}: whether a majority has the change on disk.
+- The vm-* verbs and maintenance return {node} as soon as a node starts the work. `node` is the VM's current or target node, or
+  null. `vms` shows the progress.
+
+    config-push      text (base64 of the file)
+    config-revert    version
+    node-add         address, and optionally id, name, priority, replication ("on", "off"); returns id as well. Or addresses, at
+                     most 16, with one priority and replication for all of these nodes; returns their ids
+    node-edit        id, and the values to change: name, priority, replication
+    node-remove      id
+    fence-confirm   node: confirms that the lost node runs nothing; refused if the node is present
+    panic           reason: stops all decisions about VMs
+    recover         ends a panic
+    open-ledger     opens the ledger with the data of the current members, even if committed changes may be missing
+    vm-start        vm, and optionally node
+    vm-stop         vm, and force: true stops the VM without a guest shutdown
+    vm-move         vm, live (true, false), and optionally `to`
+    vm-set          vm, and the values to change: priority, order, together [groups], apart [groups], nodes [ids; empty: any],
+                    managed (true, false)
+    vm-forget       vm: removes the VM's record and frees its name; refused for a running VM that would be adopted again
+    maintenance     node, on (true, false), and drain: true to have its VMs moved off
+    fence           node: runs the fence agents of this lost node now
+    join-token       returns {token, from}: for `corolistener join FROM` on one node that is in the nodelist, or on `adds`
+                     nodes, at most 16, which are then added to it
+    prepare-restart  returns {restart_ms}: the next daemon process must start within this time, and takes over everything
+    journal-dump     takes {secrets}: whether to include passwords from VM definitions; returns {path}
+    may-start        vm (its name), and optionally uuid and disks [locations of its writable disks]. The libvirt hook asks
+                     whether the VM may start on this node now. Returns {may, why}: true or false, and a human-readable
+                     reason if false
+    plan             `lose` [nodes] or `drain` node: returns what the master would decide. Nothing changes.
+    vms              all VMs, or: `names` [vms], those on `node`, those with names `after` this one, at most `most` (500).
+                     Returns {vms, more, states, owed, nodes, unmanaged}. `more`: continue after this name; null at the end.
+                     `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are only filled if
+                     `most` is 0. With one name and `explain`: true, it returns {candidates} too: what blocks each node.
+    status           returns the status. With `table`: true it returns {table} instead: the text of `corolistener -l`, or null
+                     if the output needs more than the table
+
+The manual page corolistener-json(7) describes every key of the last three answers. It is generated from cli/json_keys. Keys are
+stable, and newer versions may add keys.
+
+Membership (behaviour/cman.md). The first three belong to the client socket:
+
+    info             returns the cluster's name, votes and flags
+    nodes            returns {nodes}
+    reply-shutdown   yes (true, false) and reason: a voter's answer to the event TRY_SHUTDOWN
+    expected         votes
+    votes            node, votes
+    kill             node, and optionally reason, and forced: proceed even if quorum would be lost
+    leave            removed, forced (true, false). Optional drain: VMs are moved off and do not block it; wait: false returns
+                     after the vote, not at the end. Returns {overruled}: each {name, pid, reason}
+    reload           distributes this node's corosync.conf
+    debug            room, level
+
+Services for programs (docs/client.md). An event is a frame without an id: {"event": "MASTER", "node": 2}.
+
+    subscribe        optionally name, and voter: false. Events follow. Returns {voter}
+    services         returns {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
+    bind             port, and optionally name. Messages follow: {"event": "MESSAGES", port, node, uid, data: [base64, ...]}
+    unbind           port
+    listeners        port; returns {nodes}
+    flush            returns when the ring has delivered the session's messages, or with the reason why one was refused
+    barrier          name, and optionally count and timeout_ms; returns {nodes}
+    quorum-device    admin, like the next three; returns {device}: null, or {name, votes, alive, voting, members}
+    quorum-device-register    name, and optionally votes
+    quorum-device-poll        alive (true, false); returns {counted}
+    quorum-device-unregister  takes nothing
+
+A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If it is refused, the
+event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
+The frame {"cancel": ID} cancels a pending request, just as closing the connection would. That request gets no answer.
+"""
+
+from __future__ import annotations
+
+import json
+import struct
+
+from corolistener.errors import CorolistenerError
+
+TYPE_CHECKING = False  # `corolistener -l` imports this module, and typing is slow to import
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from typing import Any
+
+    Frame = dict[str, Any]
+
+PROTOCOL = 1
+MOST = 1 << 20
+"""Maximum size in bytes of the JSON in one frame."""
+PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
+"""The highest port number, and the maximum size of one message in bytes."""
+CLIENT_MOST = 96 * 1024
+"""Maximum size in bytes of the JSON in a frame to the client socket: enough for the longest message in base64."""
+RING_S = 60.0
+"""Seconds that `bind`, `unbind` and `flush` wait for the ring, which delivers nothing while the membership changes."""
+QUEUED = 128
+"""Maximum number of queued events for a client. A client that does not read them is then disconnected."""
+RUN_DIRECTORY = "/run/corolistener"
+CLIENT, ADMIN = "client", "admin"
+"""File names of the two sockets, in the run directory."""
+
+VERBS = {
+    "status": CLIENT,
+    "vms": CLIENT,
+    "plan": CLIENT,
+    "may-start": CLIENT,
+    "subscribe": CLIENT,
+    "services": CLIENT,
+    "bind": CLIENT,
+    "unbind": CLIENT,
+    "listeners": CLIENT,
+    "flush": CLIENT,
+    "barrier": CLIENT,
+    "quorum-device": ADMIN,
+    "quorum-device-register": ADMIN,
+    "quorum-device-poll": ADMIN,
+    "quorum-device-unregister": ADMIN,
+    "config-push": ADMIN,
+    "config-revert": ADMIN,
+    "node-add": ADMIN,
+    "node-edit": ADMIN,
+    "node-remove": ADMIN,
+    "fence-confirm": ADMIN,
+    "open-ledger": ADMIN,
+    "panic": ADMIN,
+    "recover": ADMIN,
+    "vm-start": ADMIN,
+    "vm-stop": ADMIN,
+    "vm-move": ADMIN,
+    "vm-set": ADMIN,
+    "vm-forget": ADMIN,
+    "maintenance": ADMIN,
+    "fence": ADMIN,
+    "join-token": ADMIN,
+    "prepare-restart": ADMIN,
+    "journal-dump": ADMIN,
+    "info": CLIENT,
+    "nodes": CLIENT,
+    "reply-shutdown": CLIENT,
+    "expected": ADMIN,
+    "votes": ADMIN,
+    "kill": ADMIN,
+    "leave": ADMIN,
+    "reload": ADMIN,
+    "debug": ADMIN,
+}
+"""The socket that each verb needs. The admin socket also accepts all CLIENT verbs, except CLIENT_ONLY."""
+CLIENT_ONLY = ("subscribe", "bind", "unbind")
+"""Verbs for events and messages. The admin socket refuses them, because it allows few connections and has no time limit."""
+PROGRESS = {
+    "votes": ("node", "votes"),
+    "leaving": (),
+    "offered": ("version",),
+    "stored": ("node", "members"),
+    "not-stored": ("node", "members", "why"),
+}
+"""The progress codes of a configuration transaction, and their fields. `members`: how many members must store the file."""
+
+DIGITS_MOST = 30
+"""Maximum number of digits in an integer. Python itself raises an exception for more than 4300 digits."""
+
+LENGTH = struct.Struct(">I")
+
+
+class FrameError(CorolistenerError):
+    """The bytes are not a valid frame. `number` is the id of the request, or None if no id can be read. `ends`: the connection
+    must end, because the start of the next frame is unknown."""
+
+    def __init__(self, why: str, number: int | None = None, ends: bool = False) -> None:
+        self.number, self.ends = number, ends
+        super().__init__(why)
+
+
+def json_of(value: Mapping[str, Any]) -> bytes:
+    """The JSON of an object, without spaces."""
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def encode(frame: Mapping[str, Any]) -> bytes:
+    """The bytes of a frame. Raises FrameError if it is longer than MOST."""
+    body = json_of(frame)
+    if len(body) > MOST:
+        raise FrameError(f"a frame of {len(body)} bytes; at most {MOST} are allowed")
+    return LENGTH.pack(len(body)) + body
+
+
+def answer_of(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return a success frame around the already encoded JSON `ok`, in three pieces: head, `ok` and tail.
+
+    Raises FrameError if the frame is longer than MOST.
+    """
+    head, tail = b'{"id":%d,"ok":' % number, b"}"
+    size = len(head) + len(ok) + len(tail)
+    if size > MOST:
+        raise FrameError(f"a frame of {size} bytes; at most {MOST} are allowed")
+    return LENGTH.pack(size) + head, ok, tail
+
+
+class Decoder:
+    """Decodes the byte stream of one connection into frames. The bytes may arrive in pieces of any size."""
+
+    def __init__(self, most: int = MOST) -> None:
+        self._held, self._most = bytearray(), most
+
+    @property
+    def held(self) -> int:
+        """The number of buffered bytes that have not been returned as a frame yet."""
+        return len(self._held)
+
+    def feed(self, data: bytes) -> Iterator[Frame]:
+        """Yield the frames that `data` completes. The caller must exhaust the iterator. Raises FrameError at the first invalid
+        frame. Unless the error has `ends` set, feed(b"") continues with the next frame."""
+        self._held += data
+        while len(self._held) >= LENGTH.size:
+            (size,) = LENGTH.unpack_from(self._held)
+            if size > self._most:
+                raise FrameError(f"a frame of {size} bytes is announced; at most {self._most} are allowed", ends=True)
+            end = LENGTH.size + size
+            if len(self._held) < end:
+                return
+            body = bytes(self._held[LENGTH.size : end])
+            del self._held[:end]
+            yield _object(body)
+
+
+def _object(body: bytes) -> Frame:
+    try:
+        value = _JSON.decode(body.decode())
+    except (ValueError, RecursionError) as error:
+        raise FrameError(f"not JSON: {error}") from None
+    if not isinstance(value, dict):
+        raise FrameError(f"JSON, but a {type(value).__name__} instead of an object")
+    return value
+
+
+def _whole(digits: str) -> int | float:
+    """Parse an integer. An overlong one becomes infinity, which no verb accepts, so its request is parsed and then refused."""
+    return float("inf") if len(digits) > DIGITS_MOST else int(digits)
+
+
+_JSON = json.JSONDecoder(parse_int=_whole)
+
+
+def request_of(frame: Frame) -> tuple[int, str, Frame]:
+    """Return (id, verb, args) of a request. Raises FrameError for a missing or mistyped field. Accepts unknown verbs."""
+    number, verb, args = frame.get("id"), frame.get("verb"), frame.get("args", {})
+    if type(number) is not int or not 0 <= number < 2**53:
+        raise FrameError("a request without a whole number as id")
+    if not isinstance(verb, str):
+        raise FrameError("a request without a verb", number)
+    if not isinstance(args, dict):
+        raise FrameError("a request whose args are no object", number)
+    return number, verb, args
