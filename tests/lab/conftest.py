@@ -18,6 +18,11 @@ MakeCluster = Callable[..., Cluster]
 TOKEN_MS = 2000
 BUILD_LIMIT_S = 900  # building the package usually takes a minute
 NEWER = "99.0"
+LONGEST = (
+    "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_orders", "install_by_hand",
+    "history", "shutdown_systemd", "pull", "install", "database_hook", "watchdog_guest", "takeover", "votes",
+)  # fmt: skip
+"""These files of tests start first, so that none runs alone at the end. Files that compute alternate with files that wait."""
 BEFORE, BROKEN = pytest.StashKey[set[str]](), pytest.StashKey[set[str]]()
 
 # With corosync's default, the idle tokens of four clusters use a whole processor, at real-time priority. scripts/bench and
@@ -117,10 +122,12 @@ def cluster3(machine_can: None) -> Iterator[Cluster]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark every test in this directory with `lab`."""
+    """Mark every test in this directory with `lab`, and put the longest files first."""
     for item in items:
         if item.path.is_relative_to(__file__.rpartition("/")[0]):
             item.add_marker("lab")
+    places = {f"test_{name}.py": place for place, name in enumerate(LONGEST, -len(LONGEST))}
+    items.sort(key=lambda item: places.get(item.path.name, 0) if item.get_closest_marker("lab") else 0)
 
 
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool:

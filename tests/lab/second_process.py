@@ -21,7 +21,7 @@ def main() -> None:
                 heard += isinstance(value, Delivered)
                 if isinstance(value, Delivered) and heard % OFTEN == 1:
                     try:
-                        group.mcast(value.data)
+                        group.mcast(value.message)
                     except TryAgain:
                         pass
 

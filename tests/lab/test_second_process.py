@@ -36,6 +36,7 @@ def test_it_neither_speaks_nor_leaves_for_the_daemon(make_cluster: MakeCluster) 
             wait_for(lambda each=each, node=node: noted(each, "second-process", node=node.nodeid), "it is told")
         beats = status(n3)["uptime_ms"]
         wait_for(lambda beats=beats: status(n3)["uptime_ms"] > beats + 3000, "it has repeated a while")
+        assert process.poll() is None
         process.kill()
         process.wait()
     settled(cluster, n1)
@@ -63,6 +64,7 @@ def test_it_does_not_stand_in_for_a_daemon_that_is_gone(make_cluster: MakeCluste
     assert not member(n2, n1)
     n1.start_daemon()
     wait_for(lambda: member(n2, n1) and member(n3, n1) and status(n1)["quorate"], "the next daemon is taken in")
+    assert process.poll() is None
     process.kill()
     process.wait()
     wait_for(lambda: any(everything(node) for node in cluster.nodes), "somebody serves")
