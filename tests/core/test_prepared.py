@@ -91,7 +91,7 @@ def adding(*votes: int, device: int = 0) -> Outcome:
         (adding(1, 1, 1), False, 0, ""),
         (adding(1, 1, 1, 1), False, 0, "2 of 4 votes"),
         (adding(1, 1, 2), False, 0, "2 of 4 votes"),
-        (adding(2, 1, 2), False, 0, ""),
+        (adding(2, 1, 1, 1), False, 0, ""),
         (adding(1, 1, 1, 1, device=1), False, 0, "2 of 5 votes"),
         (adding(1, 1, 1, 1, device=1), False, 1, ""),
         (adding(1, 1, 1, 1), True, 0, "2 of 4 votes"),

@@ -8,19 +8,20 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from effects.conffiles import conf
 
 from corolistener.confchange.apply import cluster_of
-from corolistener.core.model.config import Cluster
+from corolistener.core.machine import Core
+from corolistener.core.model.config import Cluster, Config
 from corolistener.daemon import last_good, main
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.notes import Log
 from corolistener.daemon.settings import Settings
 from corolistener.errors import ConfigError
+from corolistener.ids import NodeId
 
 LIMIT_S = 30.0
 
@@ -34,16 +35,10 @@ class Said:
         self.unusable = ""
         self.path = path
         cluster = cluster_of(path.read_bytes())
-        local_file = SimpleNamespace(file=cluster.id, cluster=cluster, running=cluster.id.version)
-        self.state = SimpleNamespace(local_file=local_file, group=SimpleNamespace(formed_once=True))
+        self.core = Core(Config(NodeId(1), "boot", "run", cluster))
+        self.state = self.core.state
+        self.state.local_file.running, self.state.group.formed_once = cluster.id.version, True
         self.left = asyncio.Event()
-
-    @property
-    def pump(self) -> Any:
-        """Return this object, which also stands for `pump.core`."""
-        return self
-
-    core = pump
 
     def reloading(self) -> None:
         self.done.append("reloading")
@@ -138,7 +133,6 @@ def test_what_was_installed_meanwhile_is_not_forgotten(lived: Any, monkeypatch: 
         if len(read) == 1:  # a transaction ends just after the old file was read
             node.path.write_bytes(conf(6))
             node.state.local_file.cluster = cluster_of(conf(6))
-            node.state.local_file.file = node.state.local_file.cluster.id
         return found
 
     monkeypatch.setattr(main.Versions, "load", slow)
