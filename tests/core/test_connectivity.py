@@ -49,6 +49,11 @@ def test_a_pair_is_named_only_if_a_third_node_hears_both() -> None:
     assert broken_pairs(links("12", "34")) == []
 
 
+def test_a_node_that_was_just_cut_off_blames_no_other_link() -> None:
+    """No node answers, but knet still reports its links as connected."""
+    assert broken_pairs({NodeId(3): (NodeId(1), NodeId(2))}) == []
+
+
 class Node:
     """A core of node `me` of three nodes. It has no lease. `actions` are those that concern corosync."""
 

@@ -59,6 +59,7 @@ def broken_pairs(links: Links) -> list[tuple[NodeId, NodeId, NodeId]]:
     found = []
     for one, other in combinations(nodes, 2):
         between = (each for each in nodes if hear(links, one, each) and hear(links, other, each))
-        if not hear(links, one, other) and (third := next(between, None)) is not None:
+        reported = one in links or other in links  # otherwise nothing is known about their link
+        if reported and not hear(links, one, other) and (third := next(between, None)) is not None:
             found.append((one, other, third))
     return found
