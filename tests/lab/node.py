@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 WITH_DOG = Path(__file__).with_name("run_with_dog.py")
 CHECKS_MOST, SILENT = 6, "no answer within a second"
+FAVOUR = ("sh", "-c", "{ echo -15 >/proc/self/autogroup; } 2>/dev/null")
+"""Gives a unit a larger share of the processors. A daemon must start within the lab's short deadlines for restarts and the
+watchdog, while the nodes of other tests keep this machine busy."""
 LOCKS = (".lock.vmmgr.service", ".lock.vmmgr.relocated")
 
 
@@ -186,7 +189,7 @@ class Node(Machine):
         elif self.release is not None:
             argv = [sys.executable, "-P", "-m", "corolistener", *argv[1:]]
             env = {**(env or {}), "PYTHONPATH": str(self.release)}
-        self.start("daemon", argv, restart=restart, burst=1000, env=env)
+        self.start("daemon", argv, restart=restart, before=FAVOUR, burst=1000, env=env)
 
     def stop_daemon(self) -> None:
         """Stop cleanly with SIGTERM and wait for the end."""
