@@ -77,7 +77,7 @@ CATALOGUE: dict[str, Entry] = {
     "config-rollback": Entry(
         WARNING,
         "The last change to corosync.conf may have caused the loss of a node or of quorum, so it is rolled back.",
-        "`corolistener config log` shows the change that was rolled back.",
+        "`corolistener config log` shows the change that was rolled back. An added node stays if quorum is lost.",
     ),
     "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node."),
     "config-withdrawn": Entry(
