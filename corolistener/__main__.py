@@ -1,18 +1,19 @@
-"""The program. `python -m corolistener` is the same program as `corolistener`.
+"""The entry point. `python -m corolistener` is the same program as `corolistener`.
 
-scripts/corolistener starts this file with SIGINT blocked, and with an interpreter that has not looked for packages yet.
+scripts/corolistener starts this file with SIGINT blocked, and without Python's `site` setup, so installed packages are not on
+sys.path yet.
 """
 
 import _signal  # type: ignore[import-not-found]  # `signal` takes longer to import than `-l` takes in all
 import sys
 
 if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
-    _signal.signal(_signal.SIGINT, _signal.SIG_DFL)  # Ctrl-C ends the program at once, and not with a trace of its imports
+    _signal.signal(_signal.SIGINT, _signal.SIG_DFL)  # Ctrl-C during the imports exits at once, without a traceback
 _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGINT,))
 sys.stdout, sys.stderr = sys.stdout or open("/dev/null", "w"), sys.stderr or open("/dev/null", "w")  # noqa: SIM115 - closed
 if sys.flags.no_site:
     sys.path.append(__file__.rpartition("/corolistener/")[0])
-    if __file__.startswith("/usr/lib/"):  # the Debian package, which uses modules of Debian's other packages
+    if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so the dependencies are Debian packages too
         sys.path.append("/usr/lib/python3/dist-packages")
 
 from corolistener.cli import main  # noqa: E402

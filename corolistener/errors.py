@@ -2,23 +2,23 @@
 
 CorolistenerError
 |-- ConfigError         a mistake in a file of the administrator: shown verbatim, exit status 78
-|   `-- MissingError    something that may still come at boot: a starting daemon waits for it
+|   `-- MissingError    a file, directory or address that may appear later during boot: a starting daemon waits for it
 |-- CorosyncError       corosync cannot be used
 |-- PeerError           an invalid message from another node: counted, never fatal
-|-- EffectError         an action on the system failed: becomes a failed Finished, and never leaves its lane
+|-- EffectError         an action on the system failed: caught in the action's lane, and reported as a failed Finished event
 |-- RequestRefused      a request of an operator is refused: the code is stable, the text may change
 `-- InvariantViolation  a bug of ours: the journal is saved, and no more decisions are made
 
-An exception that is none of these is a bug.
+Any other exception is a bug.
 """
 
 
 class CorolistenerError(Exception):
-    """The root of the tree. str() is one line that an operator can read."""
+    """The base class of all errors that this package raises on purpose. str() gives a one-line message for the operator."""
 
 
 class ConfigError(CorolistenerError):
-    """A file of the administrator cannot be used. `line` is 1-based, 0 if the problem is not in a single line."""
+    """A file that the administrator provides is unusable. `line` is 1-based, or 0 if the problem is not in a single line."""
 
     def __init__(self, path: str, line: int, why: str, text: str = "") -> None:
         self.path, self.line, self.why, self.text = path, line, why, text
@@ -27,11 +27,11 @@ class ConfigError(CorolistenerError):
 
 
 class MissingError(ConfigError):
-    """A file, directory or address is not there now, but may come later without any change of a file."""
+    """A required file, directory or address does not exist yet, but may appear later without any configuration change."""
 
 
 class CorosyncError(CorolistenerError):
-    """corosync cannot be used at all. The errors of single calls are CsError (corosync/errors)."""
+    """corosync cannot be used at all. A single failed library call raises CsError (corosync/errors) instead."""
 
     def __init__(self, call: str, status: str) -> None:
         self.call, self.status = call, status
@@ -63,7 +63,7 @@ class RequestRefused(CorolistenerError):
 
 
 class InvariantViolation(CorolistenerError):
-    """An invariant does not hold. `evidence` is what a developer needs first."""
+    """An invariant does not hold. `evidence` contains the details that a developer needs to start debugging."""
 
     def __init__(self, name: str, evidence: str) -> None:
         self.name, self.evidence = name, evidence

@@ -1,6 +1,7 @@
 """The types of ids, names and times, which every package may import.
 
-They cost almost nothing at run time. With them, the type checker finds a node id that is used as a ticket or a time.
+These types cost almost nothing at run time, and let the type checker catch mistakes such as a node id used as a ticket or a
+time.
 """
 
 from typing import NewType
@@ -15,4 +16,4 @@ Instant = NewType("Instant", int)
 """A time in ms of this node's own CLOCK_BOOTTIME. It has no meaning on another node."""
 
 Ticket = NewType("Ticket", int)
-"""The id of one request to an effect. Each request ends with exactly one Finished."""
+"""The id of one request to an effect. Exactly one `Finished` event reports the outcome of each request."""

@@ -4,7 +4,7 @@ import sys
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Run the program with these arguments, or with those of the process. Returns the exit status."""
+    """Run the program with the arguments `argv` (default: sys.argv), and return the exit status."""
     words = sys.argv[1:] if argv is None else argv
     if "-l" in words or "--list" in words:
         from corolistener.cli import listing
@@ -20,7 +20,10 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def finish_start() -> None:
-    """Make the interpreter find installed packages. scripts/corolistener leaves that out, because `-l` needs none."""
+    """Run Python's `site` setup, if it was skipped, so that installed packages can be imported.
+
+    scripts/corolistener skips this setup to start faster, because `-l` needs no installed packages.
+    """
     if sys.flags.no_site and "site" not in sys.modules:
         import site
 

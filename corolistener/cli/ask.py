@@ -18,13 +18,17 @@ if TYPE_CHECKING:
     from corolistener.coroconf.tree import Document
 
 CHANGE_SILENCE_S = 60.0
-"""Timeout in seconds for a change. The change may wait for a slow disk on one node. The daemon's own timeout is shorter."""
+"""Seconds to wait for the daemon's answer to a change request, which a slow disk on one node can delay. This is longer than the
+daemon's own timeout for the request."""
 NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECASE | re.ASCII)
 """Matches a node id such as `n4` or `node 4`. Outputs use this form for a node without a name."""
 
 
 def load(config: str | None) -> Settings:
-    """Load the settings, or the last good ones if the file cannot be used now. Raises ConfigError if there are none."""
+    """Load the settings. If the settings file is unusable, print a warning and fall back to the last good settings.
+
+    Raises ConfigError if the fallback is not available either.
+    """
     try:
         return settings.load(config)
     except ConfigError as error:
@@ -73,8 +77,10 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
 
 
 def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
-    """Return corosync.conf before and after the change to `version`; None if this node does not have both. The first is a kept
-    version, because the file itself may have been edited before it was pushed."""
+    """Return corosync.conf before and after the change to `version`; None if this node does not have both files.
+
+    The old content comes from the saved versions, because the user may have edited corosync.conf in place before pushing it.
+    """
     from corolistener.coroconf.tree import parse
     from corolistener.effects.confstore import Versions
 
@@ -89,7 +95,11 @@ def _last_change(config: str | None, version: int) -> "tuple[Document, Document]
 
 
 def _session(config: str | None, open_session: Callable[[str], Client]) -> Client:
-    """Open a session even if the settings file cannot be used, because a daemon continues with its last good settings."""
+    """Open a session with the daemon.
+
+    If the settings file is unusable, try the run directory of the last good settings, because the daemon keeps running with
+    those settings.
+    """
     try:
         return open_session(settings.load(config).paths.run)
     except ConfigError as error:
@@ -113,7 +123,10 @@ def tell_panic(status: dict[str, Any]) -> None:
 
 
 def tell_state(status: dict[str, Any], as_json: bool) -> None:
-    """Print the warnings about a panic and a missing quorum. The panic goes to stderr; with JSON, both warnings do."""
+    """Print a warning if the cluster is in panic, and a warning if this node has no quorum.
+
+    The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
+    """
     tell_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
@@ -123,14 +136,14 @@ def tell_state(status: dict[str, Any], as_json: bool) -> None:
 
 
 def node_id(config: str | None, node: str, lost: bool = False) -> int:
-    """Return the id of a node, as `node_ids` returns it."""
+    """Return the id of one node that the user has named. See `node_ids`."""
     return node_ids(config, [node], lost)[0]
 
 
 def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
-    """The ids of nodes given as the user writes them (see `meant`), without duplicates. Raises RequestRefused.
+    """Convert the nodes that the user has named (see `meant`) to ids, without duplicates. Raises RequestRefused.
 
-    `lost`: also accept nodes that are no longer in the nodelist, if the cluster still remembers them.
+    If `lost` is set, also accept the id of a node that was removed from the nodelist but is still in the cluster's records.
     """
     with reader(config) as daemon:
         status = daemon.status()
@@ -143,9 +156,10 @@ def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> li
 
 
 def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
-    """The id of the node that the user means by its id, its name, `n4` or `node 4`. `listed`: ids and names of the nodes.
+    """Convert the user's input `node` to a node id. The input is an id, a name, or a form such as `n4` or `node 4`.
 
-    Raises RequestRefused if there is no such node, or more than one. The message lists the nodes.
+    `listed` contains (id, name) for each node. Raises RequestRefused, with the possible nodes in its message, unless exactly
+    one node matches.
     """
     found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
     if not found and (number := NUMBERED.fullmatch(node)):

@@ -40,9 +40,9 @@ from corolistener.errors import ConfigError
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60
-"""If a file's time is more than this many seconds in the future, one of the clocks is wrong."""
+"""A file timestamp more than this many seconds in the future indicates a wrong clock."""
 FILES_S, RING_S, ALL_S = 0.5, 0.8, 1.2
-"""Seconds from the start until corosync.conf must be read, corosync must have answered, and all checks must have ended."""
+"""Deadlines in seconds after the start of `check`: for reading corosync.conf, for corosync's answer, and for all checks."""
 DAEMON_S = 0.8
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 
@@ -112,7 +112,7 @@ def _last_good(config: str | None) -> Iterator[Finding]:
 
 
 def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None, list[Finding]]:
-    """Return the parsed file, its facts, and the findings about it. The first two are None if they cannot be read."""
+    """Read corosync.conf, and return (document, facts, findings). The document and the facts are each None if unreadable."""
     topic = "corosync.conf"
     try:
         document = parse(within(end, Versions(path).read), path)
@@ -125,14 +125,15 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
     told = [Finding(LEVELS[each.severity], topic, each.text, path, each.line) for each in listed]
     try:
         facts = read_facts(document)
-    except ConfigError:  # problems() has reported it
+    except ConfigError:  # problems() has already reported this error
         return document, None, told
     text = f"{path}: version {facts.config_version}, cluster {facts.cluster_name!r}, {len(facts.nodes)} nodes"
     return document, facts, [*told, Finding(OK, topic, text)]
 
 
 def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Return corosync's state, and the finding about corosync itself."""
+    """Wait for the query `asked` until `end`. Return corosync's state (None on failure), and a finding on
+    whether it answers."""
     try:
         ring = asked.result(max(0.0, end - time.monotonic()))
     except TimeoutError:
@@ -166,9 +167,9 @@ def _node(found: Found) -> Iterator[Finding]:
 
 
 def _startable(found: Found) -> Iterator[Finding]:
-    """Check that corosync itself accepts its file on this machine."""
+    """Check that the corosync program on this machine accepts corosync.conf."""
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
-        return  # another check reports this
+        return  # other checks report an invalid file, or a machine that is not in the nodelist
     if why := objection(found.document.to_bytes()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with it: {why}", found.document.path)
 
@@ -186,7 +187,10 @@ def _address(found: Found) -> Iterator[Finding]:
 
 
 def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
-    """Check that no device has the cloud IP unless the daemon holds it there. `status` is None if the daemon does not run."""
+    """Report network devices that have the cloud IP although the daemon does not hold it there.
+
+    `status` is the daemon's status, or None if the daemon is not running.
+    """
     address, told = found.settings.address, (status or {}).get("address") or {}
     if address is None:
         return
@@ -199,7 +203,7 @@ def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
 
 
 def _service(found: Found) -> Iterator[Finding]:
-    """Check the programs of the service. The hook must exist even if a unit is set, because the hook controls the unit."""
+    """Check that the service's hooks are executable. The main hook is needed even with a systemd unit, which it controls."""
     service = found.settings.service
     if service.unit:
         yield Finding(OK, "service", f"systemd unit {service.unit}")
@@ -213,8 +217,10 @@ def _service(found: Found) -> Iterator[Finding]:
 
 
 def _database(found: Found) -> Iterator[Finding]:
-    """Check the service's PostgreSQL server. systemd must not start the server at boot, because it could be a second
-    primary."""
+    """Check the setup of the service's PostgreSQL server.
+
+    systemd must not start the server at boot, because the server could come up as a second primary.
+    """
     database = found.settings.database
     if database.directory is None:
         return
@@ -228,8 +234,10 @@ def _database(found: Found) -> Iterator[Finding]:
 
 
 def _starters(directory: str, unit: str | None) -> dict[str, str]:
-    """Return the units that may start the server at boot, each with a remedy. Debian starts it unless start.conf has
-    `manual`."""
+    """Return the systemd units that could start PostgreSQL at boot, each with instructions to prevent that start.
+
+    Debian's own unit starts the server unless start.conf contains `manual`.
+    """
     version, name = Path("/", directory).parts[-2:]
     own = {unit.removesuffix(".service"): f"`systemctl disable {unit}`"} if unit is not None else {}
     file = f"/etc/postgresql/{version}/{name}/start.conf"
@@ -310,7 +318,7 @@ def _clock(found: Found) -> Iterator[Finding]:
 
 
 def _writable(found: Found) -> Iterator[Finding]:
-    """Check that a master could create files in its directories. Only root can check this."""
+    """Check that this node can create files in the directories that it needs as master. Skipped unless run as root."""
     if os.geteuid() == 0:
         for why in problems_here(Needs(directories(found.settings.locks.directory, found.settings.paths.state))):
             yield Finding(ERROR, "places", f"this node cannot be master: {why}")
@@ -361,7 +369,7 @@ def _compared(status: dict[str, Any]) -> Iterator[Finding]:
 
 
 def _edited(found: Found, status: dict[str, Any]) -> Iterator[Finding]:
-    """Report an edit of corosync.conf that is not in force."""
+    """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
     if hashlib.sha256(Versions(path).read()).hexdigest() != known:
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"

@@ -19,13 +19,13 @@ from corolistener.effects.virtual import virtual
 
 PATIENCE_S = 0.8
 NEEDED, LITTLE = 1 << 20, 64 << 20
-"""Free bytes that a few versions of corosync.conf or the ledger need, and the free bytes below which a disk may soon be
-full."""
+"""Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
+`check` warns that the disk is nearly full."""
 UNIT, COROSYNC = "corolistener.service", "corosync.service"
 SYSTEMD = Path("/run/systemd/system")
 """This directory exists if systemd runs."""
 GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
-"""linux/fs.h: FS_IOC_GETFLAGS, FS_IMMUTABLE_FL, FS_APPEND_FL."""
+"""The constants FS_IOC_GETFLAGS, FS_IMMUTABLE_FL and FS_APPEND_FL from linux/fs.h."""
 
 
 def places(found: Found) -> dict[str, str]:
@@ -40,8 +40,8 @@ def places(found: Found) -> dict[str, str]:
 
 
 def room(what: str, path: str, found: Found) -> Iterator[Finding]:
-    """Check that files can be written to a directory. Only root can check more than its free space."""
-    if not os.path.isdir(path):  # the daemon creates the directory, or another check reports it
+    """Check that a directory has enough free space. When run as root, also try to write a file there."""
+    if not os.path.isdir(path):  # a missing directory is created by the daemon, or reported by another check
         return
     look = os.statvfs(path)
     free = look.f_bavail * look.f_frsize
@@ -67,7 +67,7 @@ def _unwritable(path: str) -> str:
 
 
 def replaceable(found: Found) -> Iterator[Finding]:
-    """Check that corosync.conf can be replaced: changes put a new file in its place."""
+    """Check that corosync.conf can be replaced by a new file, because every configuration change replaces the file."""
     path = os.path.realpath(found.settings.cluster.corosync_conf)
     with contextlib.suppress(OSError):
         if any(line.split()[4] == path for line in Path("/proc/thread-self/mountinfo").read_text().splitlines()):
@@ -80,14 +80,14 @@ def replaceable(found: Found) -> Iterator[Finding]:
 
 
 def machine(found: Found) -> Iterator[Finding]:
-    """Report that this node is a virtual machine. If the node has a hypervisor, the watchdog check reports this instead."""
+    """Yield a note if this node is a virtual machine. On a node with a hypervisor, the watchdog check gives the warning."""
     if found.settings.vms.uri is None and virtual():
         text = "this node is a virtual machine: never suspend it or move it while it runs, because its clock then stands still"
         yield Finding(NOTE, "machine", text)
 
 
 def units(found: Found) -> Iterator[Finding]:
-    """Check the units as systemd has loaded them: they start at boot, and in the order of the shipped unit file."""
+    """Check that the loaded systemd units start at boot, and have the same dependencies as in the shipped unit file."""
     program = shutil.which("systemctl")
     if program is None or not SYSTEMD.is_dir():
         return
@@ -109,14 +109,15 @@ def enabled(unit: str) -> bool:
 
 
 def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
-    """Yield the findings about the output of `systemctl show`. `shipped_unit`: the text of our unit."""
+    """Yield the findings about `said`, the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file."""
     loaded = [dict(line.split("=", 1) for line in unit.splitlines() if "=" in line) for unit in said.strip().split("\n\n")]
     wrong = False
     for unit in loaded:
         name = unit.get("Id", "")
         if unit.get("LoadState") not in ("loaded", None):
             yield Finding(WARNING, "systemd", f"{name} is {unit['LoadState']}: install the unit")
-        elif name == UNIT and unit.get("UnitFileState") == "disabled":  # this unit also starts corosync
+        # corosync.service need not be enabled, because our unit starts it.
+        elif name == UNIT and unit.get("UnitFileState") == "disabled":
             yield Finding(WARNING, "systemd", f"{name} does not start at boot: systemctl enable {name}")
         elif unit.get("NeedDaemonReload") == "yes":
             yield Finding(WARNING, "systemd", f"{name} was changed on disk: systemctl daemon-reload")

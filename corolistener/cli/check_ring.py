@@ -34,7 +34,7 @@ MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-3
 CHANGES = Path("/usr/share/doc/corosync/changelog.Debian.gz")
 HOSTS = Path("/etc/hosts")
 ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
-"""The options of fence agents that may be the name of a machine."""
+"""The fence agent options whose value can be a host name."""
 
 
 def ask() -> Ring:
@@ -64,7 +64,8 @@ def quorum(found: Found) -> Iterator[Finding]:
 
 
 def versions(found: Found) -> Iterator[Finding]:
-    """Check that all nodes have loaded the same config_version, and that it is the version of the file here."""
+    """Check that corosync has loaded the same config_version on all nodes, and that the local corosync.conf
+    has that version."""
     if found.ring is None:
         return
     running = _running(found)
@@ -127,7 +128,10 @@ def others(found: Found) -> Iterator[Finding]:
 
 
 def times(found: Found) -> Iterator[Finding]:
-    """Report the lease and the deadlines of safety.md, computed from corosync's present timers, or else from the file."""
+    """Report the lease duration and the deadlines described in safety.md.
+
+    The values are computed from the timers of the running corosync, or from corosync.conf if corosync does not answer.
+    """
     token, consensus, source = _timers(found)
     if not token:
         return
@@ -151,7 +155,7 @@ def times(found: Found) -> Iterator[Finding]:
 
 
 def _outage(settings: Settings) -> str:
-    """Return a text with the longest outage of quorum, in seconds, after which the VMs continue without a reboot."""
+    """Return a sentence that states how long quorum can be lost before the VMs are rebooted."""
     fencing = settings.fencing
     terms = {"grace": fencing.grace_ms, "margin": fencing.margin_ms}
     if ProofKind.SUSPEND not in fencing.proofs:
@@ -188,8 +192,11 @@ def program(found: Found) -> Iterator[Finding]:
 
 
 def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Finding:
-    """Return the finding about a corosync version. `changes`: the package's changelog, because distributions fix faults without
-    a new version. `authentic`: only nodes with the key can send packets to corosync."""
+    """Return a finding on whether this corosync version is too old or has known vulnerabilities.
+
+    - `changes`: the package's changelog. It is searched because distributions backport fixes without changing the version.
+    - `authentic`: True if packets are authenticated, so that only nodes with the key can send packets to corosync.
+    """
     shown = ".".join(map(str, version))
     if version < corosync_check.LEAST:
         return Finding(
@@ -218,7 +225,7 @@ def _changes() -> str:
 
 
 def names(found: Found) -> Iterator[Finding]:
-    """Check that the names of nodes and of their fence devices are known without a name server, which may be a VM."""
+    """Check that the host names of nodes and fence devices resolve without DNS, because the name server may itself be a VM."""
     nodes = [address for node in found.facts.nodes for address in node.addresses] if found.facts is not None else []
     wanted = {"corosync can neither start nor load a change": nodes, "their nodes cannot be fenced": _devices(found)}
     try:
@@ -238,7 +245,7 @@ def names(found: Found) -> Iterator[Finding]:
 
 
 def _devices(found: Found) -> list[str]:
-    """Return the machines that fence agents talk to."""
+    """Return the host names or addresses of the fence devices, taken from the options of the fence agents."""
     nodes = found.facts.nodes if found.facts is not None else ()
     return [
         value.replace("{node}", str(node.nodeid)).replace("{name}", node.name)

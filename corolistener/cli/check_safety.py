@@ -22,11 +22,11 @@ QEMU_CONF, PKI, PKI_MIGRATE = "/etc/libvirt/qemu.conf", "/etc/pki/qemu", "/etc/p
 CERTIFICATES = ("ca-cert.pem", "server-cert.pem", "server-key.pem", "client-cert.pem", "client-key.pem")
 CERTIFICATE_DIR = re.compile(r'\s*(migrate|default)_tls_x509_cert_dir\s*=\s*"([^"]+)"')
 Said = tuple[str, str, str, str]
-"""Level, topic, text, and the path of the file, "" if the finding is not about a file."""
+"""A finding as the tuple (level, topic, text, path). The path is "" if the finding is not about a file."""
 
 
 def look(settings: Settings, document: Document | None) -> Iterator[Said]:
-    """Yield all findings of this node. `document`: corosync.conf, None if it cannot be read."""
+    """Yield all security findings for this node. `document` is the parsed corosync.conf, or None if it cannot be read."""
     yield from _programs(settings)
     yield from _places(settings)
     if document is not None:
@@ -36,7 +36,8 @@ def look(settings: Settings, document: Document | None) -> Iterator[Said]:
 
 
 def _places(settings: Settings) -> Iterator[Said]:
-    """Check the places that the daemon writes to. `check._locks` checks the lock directory."""
+    """Check that other users cannot tamper with the paths that the daemon writes to. See `check._locks` for
+    the lock directory."""
     told = 0
     for level, path, why in _objections(settings):
         told += 1
@@ -71,7 +72,8 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
 
 
 def _ring(settings: Settings, document: Document) -> Iterator[Said]:
-    """Check that the ring is encrypted. With VMs this is necessary, because their definitions contain console passwords."""
+    """Check that the ring is encrypted. A cluster with VMs requires encryption, because VM definitions are sent over the ring
+    and contain console passwords."""
     path, transport = settings.cluster.corosync_conf, document.get("totem.transport") or "knet"
     cipher, digest = crypto(document)
     level, crossing = ERROR, "console passwords of VMs cross it"
@@ -107,7 +109,7 @@ def _migration(settings: Settings) -> Iterator[Said]:
 
 
 def certificates(qemu_conf: str) -> str:
-    """The directory in which QEMU expects the certificates for a migration with TLS, chosen in the same order as libvirt."""
+    """Return the directory of QEMU's TLS certificates for migration. The search order is the same as libvirt's."""
     said: dict[str, str] = {}
     with contextlib.suppress(OSError):
         for line in Path(qemu_conf).read_text(errors="replace").splitlines():
@@ -118,8 +120,10 @@ def certificates(qemu_conf: str) -> str:
 
 
 def _programs(settings: Settings) -> Iterator[Said]:
-    """Check the files that the daemon, corosync and libvirt run or read as root. The settings file is checked when it is
-    read."""
+    """Check that only root can change the files that the daemon, corosync and libvirt run or read as root.
+
+    The settings file is not included, because it is checked whenever it is loaded.
+    """
     package = Path(corolistener.__file__).resolve().parent
     problems = trust.objections([*settings.programs(), HOOK, str(package), settings.cluster.corosync_conf])
     for problem in problems:

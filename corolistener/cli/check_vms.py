@@ -24,7 +24,10 @@ PROC = Path("/proc")
 
 
 def checks(found: Found) -> list[Check]:
-    """Return the checks; [] without a hypervisor. Each shared storage directory has its own check, because each may hang."""
+    """Return the VM checks; [] if this node has no hypervisor.
+
+    Each shared storage directory gets a separate check, because access to any of the directories can hang.
+    """
     if found.settings.vms.uri is None:
         return []
     declared = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
@@ -63,11 +66,11 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
 
 
 def needs(found: Found) -> Iterator[Finding]:
-    """Check that this node meets the needs of VMs, and that each VM could start on another node. The daemon knows both."""
+    """Warn if this node lacks something that VMs need, or if a VM could not start on any other node. Queries the daemon."""
     try:
         with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
             me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
-    except ClientError:  # another check reports this
+    except ClientError:  # another check reports an unreachable daemon
         return
     for need in next((node.get("lacks") or () for node in told["nodes"] if node["id"] == me), ()):
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
@@ -79,7 +82,8 @@ def needs(found: Found) -> Iterator[Finding]:
 
 
 def _hook(found: Found) -> Iterator[Finding]:
-    """Check that libvirt calls the hook: it looks for hooks only when it starts."""
+    """Check that our hook is installed and that libvirt was started afterwards, because libvirt looks for
+    hooks only at startup."""
     if not os.access(HOOK, os.X_OK):
         text = "libvirt's hook is not installed, and VMs start by hand where they are not placed: `corolistener hooks install`"
         yield Finding(WARNING, "vms", text, HOOK)
@@ -105,7 +109,8 @@ def _hypervisors() -> dict[str, float]:
 
 
 def _guests(found: Found) -> Iterator[Finding]:
-    """Warn about libvirt-guests: it shuts VMs down with the host, and this looks like a shutdown by their users."""
+    """Warn if libvirt-guests is enabled. That service shuts the VMs down when the node shuts down, which looks to the cluster
+    as if their users had stopped them."""
     if check_host.enabled("libvirt-guests"):
         text = "libvirt-guests would shut VMs down with the host: `systemctl disable libvirt-guests`"
         yield Finding(WARNING, "vms", text)
@@ -118,7 +123,7 @@ def _rivals(found: Found) -> Iterator[Finding]:
 
 
 def _believed(found: Found) -> Iterator[Finding]:
-    """Check the watchdog, which lets a lost node's VMs start elsewhere without an operator."""
+    """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
     fencing = found.settings.fencing
     device = fencing.watchdog_device
     if fencing.watchdog == "off":

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
-"""The name that daemons use for the pushed file in errors, because they do not know its real name."""
+"""The placeholder for the pushed file's name in the daemon's error messages. The daemon does not receive the real name."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
@@ -98,7 +98,8 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _present(versions: "Versions") -> bytes:
-    """Return the text of corosync.conf, even if it is invalid; b"" if it cannot be read. Prints an error in both cases."""
+    """Return the content of corosync.conf, or b"" if the file cannot be read. Prints an error if it is
+    unreadable or invalid."""
     try:
         versions.present()
     except ConfigError as error:
@@ -110,7 +111,7 @@ def _present(versions: "Versions") -> bytes:
 
 
 def _listed(versions: "Versions") -> "list[Version]":
-    """Return the kept versions and the file in use. If that file is unusable, print an error and omit the file."""
+    """Return the saved versions of corosync.conf and the current file. An unusable current file is reported and omitted."""
     try:
         versions.present()
     except ConfigError as error:
@@ -143,7 +144,10 @@ def _log(args: argparse.Namespace) -> int:
 
 
 def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
-    """Return the rollbacks, by the versions that they undid. Only a daemon knows a rollback that is not done yet."""
+    """Return the rollbacks of corosync.conf, keyed by the version that was rolled back.
+
+    Completed rollbacks are read from disk. The daemon is queried too, because only its status shows a rollback in progress.
+    """
     found: dict[int, dict[str, Any]] = {
         each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}
         for each in versions.undone()
@@ -155,8 +159,11 @@ def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, di
 
 
 def _pull(args: argparse.Namespace) -> int:
-    """Fetch corosync.conf from the other nodes, and return the exit status. If no node answers, the status is 0, because all
-    nodes may be starting together; with --from it is 1."""
+    """Fetch corosync.conf from the other nodes, and return the exit status.
+
+    If no node answers, the status is 0, because the whole cluster may be booting. If the node given with --from does not
+    answer, the status is 1.
+    """
     from corolistener.daemon.settings import PATH
     from corolistener.effects.keys import AUTHKEY
     from corolistener.effects.pull import Pull, Pulled, pull
@@ -249,7 +256,7 @@ def _keygen(args: argparse.Namespace) -> int:
 
 
 def _read(file: str) -> bytes:
-    """Read a file of the administrator, or stdin for "-". Raises ConfigError."""
+    """Read a file named on the command line, or stdin for "-". Raises ConfigError."""
     try:
         if file == "-":
             text = sys.stdin.buffer.read(TEXT_MOST + 1)

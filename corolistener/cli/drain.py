@@ -14,7 +14,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 when no VM that should run is left on the node. With --dry-run, return 1 if a VM would have to stay."""
+    """Drain the node, and return 0 once all VMs that should run have left it. With --dry-run, return 1 if a VM cannot move."""
     node, names = ask.node_id(args.config, args.node, lost=True), ask.node_names(args.config)
     name = vm_words.called(names, node)
     with ask.reader(args.config) as daemon:

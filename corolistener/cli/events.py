@@ -20,7 +20,8 @@ PAGE = 1000
 FIRST = 10
 """How many earlier events --follow shows without --since."""
 OVERLAP = 1000
-"""Number of ids that --follow reads again, because events of several nodes can become visible out of the order of their ids."""
+"""How many of the latest event ids --follow reads again in each poll. When several nodes write to one database, an event can
+become visible later than an event with a higher id."""
 FOLLOW_S = 1.0
 TIME = "a time in UTC such as 2026-01-31T17:30, or a time before now: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")
@@ -28,7 +29,7 @@ UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 def arguments(parser: Parser) -> None:
-    """[--since TIME] [--until TIME] [--vm NAME] [--node NODE] [--code CODE] [--details] [--json] [--follow | --all]"""
+    """Add the options --since, --until, --vm, --node, --code, --details, --json, and either --follow or --all."""
     parser.add_argument("--since", metavar="TIME", type=moment, help=f"events since this time: {TIME}")
     parser.add_argument("--until", metavar="TIME", type=moment, help="events before this time")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
@@ -42,7 +43,7 @@ def arguments(parser: Parser) -> None:
 
 
 def moment(text: str) -> datetime:
-    """Parse the value of an option TIME."""
+    """Parse a TIME argument: an ISO 8601 time (UTC by default), or a time before now such as `10m`."""
     try:
         if ago := AGO.fullmatch(text):
             return datetime.now(UTC) - timedelta(**{UNITS[ago[2]]: int(ago[1])})
@@ -83,7 +84,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
-    """Return the events of all nodes by time, and whether they are complete. Prints which are missing.
+    """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning for each gap.
 
     The times of other nodes are converted to this node's clock, so that a cause comes before its effect.
     """
@@ -95,7 +96,10 @@ def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
 
 
 def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
-    """Yield the events by time. Each page is a transaction, because a long one would keep SQLite's log from being emptied."""
+    """Yield the events sorted by time.
+
+    Each page is read in its own transaction, because a long transaction would stop SQLite from emptying its write-ahead log.
+    """
     page = reader.listed(wanted, None, PAGE)
     while page:
         yield from page
@@ -103,7 +107,7 @@ def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
 
 
 def _followed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
-    """Yield the events by time, and then new ones for ever."""
+    """Yield past events sorted by time, then keep yielding new events as they arrive."""
     last = reader.last()
     shown = {each["id"] for each in reader.arrived(wanted, last - OVERLAP)}
     for each in _listed(reader, wanted) if wanted.since is not None else reader.newest(wanted, FIRST):

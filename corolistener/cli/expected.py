@@ -12,5 +12,5 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 when corosync.conf of all members has the change. Raises RequestRefused, ClientError."""
+    """Set the expected votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
     return votes.change(args.config, "expected", {"votes": args.votes})

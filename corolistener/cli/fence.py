@@ -23,7 +23,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status; 1 for --test if an agent fails. Raises RequestRefused for a node that is present or unknown."""
+    """Fence a node, confirm that it is off, or test its fence agents. Return the exit status (1 if an agent fails the test).
+
+    Raises RequestRefused if the node is unknown, or if a node to fence or confirm is still present.
+    """
     if args.confirm is not None:
         return _confirm(args, ask.node_id(args.config, args.confirm, lost=True))
     if args.test is not None:

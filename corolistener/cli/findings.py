@@ -37,7 +37,7 @@ class Finding:
 
 
 class Votes(NamedTuple):
-    """votequorum's numbers on this node: the votes that are here, and how many are needed."""
+    """votequorum's state on this node. `here` is the number of votes present, and `needed` the number required for quorum."""
 
     quorate: bool
     here: int
@@ -67,8 +67,13 @@ class Found:
 
 
 class Check(NamedTuple):
-    """One check. `topic`: the prefix of its lines. `asks`: the component named after a timeout. `grave`: a timeout is an
-    error."""
+    """The description of one check.
+
+    - `topic`: the prefix of the check's output lines.
+    - `look`: the function that performs the check.
+    - `asks`: the component that the check queries. The timeout message names this component.
+    - `grave`: True if a timeout is an error, False if it is a warning.
+    """
 
     topic: str
     look: Callable[[Found], Iterable[Finding]]
@@ -82,7 +87,10 @@ def within(end: float, function: Callable[[], T]) -> T:
 
 
 def run_all(checks: Sequence[Check], found: Found, end: float) -> Callable[[], Iterator[Finding]]:
-    """Start all checks. The returned function yields their findings in order, and reports checks that still run at `end`."""
+    """Start all checks in parallel, and return a function that yields their findings in the order of `checks`.
+
+    A check that is still running at the deadline `end` is reported as timed out.
+    """
     running = [(check, started(partial(_looked, check, found))) for check in checks]
 
     def findings() -> Iterator[Finding]:

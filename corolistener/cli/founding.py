@@ -33,8 +33,8 @@ PLACES = {
 }
 """Where the shipped files belong below /etc. They are installed if systemd runs."""
 PACKAGED = "/usr/lib"
-"""The directory in which the Debian package installs the shipped files. A copy in /etc would hide the files of later
-versions."""
+"""The directory in which the Debian package installs the shipped files. Files found there are not copied to /etc, because the
+copies would override the files of later package versions."""
 UNTOUCHED = "corosync goes on running"
 HINT = "`corolistener status` and `corolistener check` say more"
 VERSION_S = 30.0
@@ -50,7 +50,7 @@ def arguments(parser: Parser) -> None:
 
 
 def settings_file(args: argparse.Namespace) -> Path:
-    """Return the path of the settings, which may be missing."""
+    """Return the path of the settings file. The file may not exist yet."""
     return Path(args.config or PATH)
 
 
@@ -60,9 +60,10 @@ def settings(args: argparse.Namespace) -> Settings:
 
 
 def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | None:
-    """Return the new settings file with these values, by table and key; None if the present file stays.
+    """Return the content of a new settings file, or None if a file already exists at `path`.
 
-    Raises RequestRefused if the present file would have to change.
+    `values` maps (table, key) to the value to set. Raises RequestRefused if these values would require changing the existing
+    file.
     """
     text = _with_values(Path(shipped("conf/corolistener.toml")).read_text(encoding="utf-8"), values).encode()
     if not path.exists():
@@ -125,7 +126,7 @@ def cluster_here(conf: Path) -> Facts | None:
 
 
 def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
-    """Return the refusal for a machine that is in another cluster."""
+    """Return the error to raise if this machine already belongs to another cluster."""
     why = f"{conf} is that of cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
     mend = "`corolistener leave --remove --forget` takes this machine out of it"
     return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
@@ -178,7 +179,11 @@ def vms_plan() -> list[str]:
 
 
 def start_plan(vms: bool, corosync: bool = True) -> list[str]:
-    """Return one line for each action of `carry_out` that follows its `steps`. `vms`: this machine has VMs to manage."""
+    """Return the plan lines that describe how `carry_out` installs and starts the services.
+
+    - `vms`: True if this machine has VMs to manage.
+    - `corosync`: True if corosync will be restarted along with the daemon.
+    """
     lines = vms_plan() if vms else []
     if not units.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
@@ -197,10 +202,13 @@ def unpackaged() -> dict[Path, Path]:
 
 
 def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: Iterable[Path], corosync: bool = True) -> None:
-    """Do the steps, which write the files `replaced`. Then install hook, certificates and units, and restart corosync and the
-    daemon; without `corosync` only the daemon.
+    """Set up this machine: call `steps`, install libvirt's hook, the certificates and the units, and restart the daemon.
 
-    If anything fails, everything is restored, and the error is raised again.
+    - `steps`: a function that writes the configuration files.
+    - `replaced`: the files that `steps` may write.
+    - `corosync`: True to restart corosync too.
+
+    If anything fails, the previous state is restored, and the exception is re-raised.
     """
     which = units.UNITS if corosync else units.DAEMON
     shipped_files = unpackaged() if units.systemd() else {}
@@ -253,8 +261,11 @@ def _after_vms(new_hook: bool) -> None:
 
 
 def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
-    """Wait until node `me` takes part in the cluster; with `others`, also until another member is there. Then show the findings
-    of `check`. Returns the exit status. `hopeless` returns why waiting is useless, or an empty text."""
+    """Wait until node `me` is a member of the cluster, then print the findings of `check`. Return the exit status.
+
+    - `others`: True to wait also for a second member.
+    - `hopeless`: a function that returns a reason to give up, or "" to keep waiting.
+    """
 
     def judge(status: dict[str, Any]) -> Seen:
         seen = judged(status, cluster, me, others)
@@ -286,7 +297,10 @@ def corosync_conf(args: argparse.Namespace) -> Document:
 
 
 def until(args: argparse.Namespace, judge: Callable[[dict[str, Any]], Seen], hint: str) -> int:
-    """Wait until `judge` finds an exit status in the daemon's status. The daemon may not run yet. Returns the exit status."""
+    """Poll the daemon's status until `judge` returns an exit status, and return that exit status.
+
+    The daemon does not need to be running yet.
+    """
     return waiting.until(args.timeout, lambda: _look(args.config, judge), hint)
 
 
@@ -306,7 +320,7 @@ def _by_hand(first: str) -> str:
 
 
 def tell_join(args: argparse.Namespace) -> None:
-    """Print the command for the other nodes, and a new token. Raises ClientError, RequestRefused."""
+    """Print the `join` command to run on the other nodes, and a new join token. Raises ClientError, RequestRefused."""
     answer = ask.request(args.config, "join-token", {"adds": JOINING})
     open_ports = ports.table(settings(args), corosync_conf(args))
     print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
@@ -316,7 +330,7 @@ def tell_join(args: argparse.Namespace) -> None:
 
 
 def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
-    """Return the progress of the start, derived from the daemon's status."""
+    """Return this node's startup progress, derived from the daemon's status."""
     if (status["cluster"], status["node"]["id"]) != (cluster, me):
         return Seen(f"corosync and corolistener run with an earlier corosync.conf{_by_hand('restart corosync')}")
     members = [node["id"] for node in status["nodes"] if node["member"]]

@@ -17,12 +17,13 @@ def seconds(ms: int) -> str:
 
 
 def meaning(code: str) -> str:
-    """Return the meaning of a code as a suffix for its log line; '' for a code of a newer version."""
+    """Return the meaning of a log code as a suffix for its log line; '' for an unknown code, such as one
+    from a newer version."""
     return f": {CATALOGUE[code].meaning}" if code in CATALOGUE else ""
 
 
 def last_words(node: str, fields: dict[str, str]) -> Iterator[str]:
-    """Yield the lines for the fields of an entry `last-words`."""
+    """Format a `last-words` log entry, in which a node recorded why it might be reset. Yields the lines."""
     why = fields["why"]
     yield f"{node} wrote at {when(fields['at'])}, before it went down: {why}{meaning(why.partition(' ')[0])}"
     for line in fields["warnings"].splitlines():

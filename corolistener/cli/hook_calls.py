@@ -18,8 +18,12 @@ COPYING = ("follow", "rejoin")
 
 
 class Hook(NamedTuple):
-    """A hook of the manager. `program` is None if the hook is not used. `setting` is the setting that enables the hook. The
-    first of `verbs` is the default of `hooks run`."""
+    """One of the hooks through which the daemon controls the manager.
+
+    - `program`: the hook's path, or None if the hook is not used.
+    - `setting`: the name of the setting that enables the hook.
+    - `verbs`: the verbs that the hook accepts. `hooks run` uses the first verb by default.
+    """
 
     program: str | None
     setting: str
@@ -127,7 +131,10 @@ def _limit_s(settings: Settings, verb: str) -> float:
 
 
 def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
-    """Return the facts of this verb, as far as they are known now. Raises RequestRefused if the call would do harm."""
+    """Return the input values ("facts") to pass to the hook for this verb, as far as they are available now.
+
+    Raises RequestRefused if calling the hook could stop a primary database.
+    """
     from corolistener.effects.confstore import Versions
 
     if verb in ("status", "demote", "stop", "kill"):
@@ -153,7 +160,7 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
 
 
 def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
-    """Return the facts of `relocate`."""
+    """Return the input of the `relocate` hook: the VMs that wait for a new node, and the nodes that accept VMs."""
     if not status:
         return {"vms": [], "nodes": []}
     with ask.reader(args.config) as daemon:
@@ -167,7 +174,7 @@ def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
 
 
 def _status(args: argparse.Namespace) -> dict[str, Any]:
-    """Return the daemon's status. A dry run also works without a daemon, and gets {}."""
+    """Return the daemon's status. In a dry run, return {} if the daemon cannot be reached."""
     try:
         with ask.reader(args.config) as daemon:
             return daemon.status()

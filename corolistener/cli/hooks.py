@@ -19,7 +19,7 @@ ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate")
 DIRECTORY = "/etc/libvirt/hooks"
 PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"
-"""Where VMmanager's scripts call `corolistener`."""
+"""The directory in which VMmanager's scripts expect the `corolistener` program."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
 """This line identifies our hook, in every version. A file without it is not ours."""
 
@@ -40,7 +40,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status; 1 for `status` if `install` would change the hook. Raises ConfigError, RequestRefused."""
+    """Run the subcommand and return its exit status. Raises ConfigError, RequestRefused.
+
+    `hooks status` returns 1 if libvirt's hook is missing, or differs from the hook that `hooks install` would write.
+    """
     if "perform" in args:
         return int(args.perform(args))
     directory, settings = Path(args.directory), ask.load(args.config)
@@ -75,7 +78,7 @@ def install(settings: Settings, directory: Path) -> bool:
 
 
 def _link(place: Path) -> None:
-    """Link this program to the place where VMmanager's scripts call it. Another program that is there stays."""
+    """Create a symlink to this program at `place`, where VMmanager's scripts expect it. Never replaces another program."""
     program = Path(sys.executable).with_name("corolistener")
     if not place.parent.is_dir() or not program.is_file() or (place.exists() and place.samefile(program)):
         return
@@ -83,7 +86,7 @@ def _link(place: Path) -> None:
         print(f"{place} is another program, and is left as it is", file=sys.stderr)
         return
     try:
-        place.unlink(missing_ok=True)  # a link to a program that is gone
+        place.unlink(missing_ok=True)  # removes a dangling symlink
         place.symlink_to(program)
     except OSError as error:
         raise ConfigError(str(place), 0, error.strerror or str(error)) from None
@@ -101,7 +104,7 @@ def filled(settings: Settings) -> str:
         "managed=${COROLISTENER_MANAGED:-/var/lib/corolistener/managed}": str(Path(settings.paths.state, NAME)),
         "settings=${COROLISTENER_SETTINGS:-/etc/corolistener/corolistener.toml}": str(Path(settings.path or PATH).absolute()),
         "run=${COROLISTENER_RUN:-/run/corolistener}": settings.paths.run,
-        # Resolve the link of a virtual environment: if AppArmor confines libvirt, it may run only programs in /usr/bin.
+        # Resolve a virtual environment's symlink to Python: under AppArmor, libvirt can run only programs in /usr/bin.
         "python=${COROLISTENER_PYTHON:-/usr/bin/python3}": str(Path(sys.executable).resolve()),
         "package=${COROLISTENER_PACKAGE:-}": str(Path(corolistener.__file__).resolve().parent.parent),
     }
@@ -133,7 +136,10 @@ def _state(found: str | None, wanted: str) -> str:
 
 
 def _put(place: Path, temporary: Path, text: str) -> None:
-    """Write a temporary file in another directory and rename it, because libvirt runs every file in the hook's directory."""
+    """Write the hook to the file `temporary`, then rename that file to `place`.
+
+    `temporary` must be outside the hook's directory, because libvirt runs every file in that directory.
+    """
     try:
         place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         temporary.unlink(missing_ok=True)

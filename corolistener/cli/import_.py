@@ -27,7 +27,7 @@ from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 PROXMOX = Path("/etc/pve/corosync.conf")
-"""Proxmox's own copy. If it has the same or a higher version than corosync.conf, Proxmox writes it over corosync.conf."""
+"""Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""
 AGAIN = "`corolistener import` again continues from here"
 
 
@@ -37,7 +37,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; after an error, this machine is unchanged."""
+    """Set up corolistener on the existing corosync cluster, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
+    """
     found = founding.settings(args)
     conf = Path(found.cluster.corosync_conf)
     facts, me = _cluster(conf)
@@ -66,7 +69,10 @@ def look_for_rivals() -> None:
 
 
 def arrived(status: dict[str, Any], others: bool) -> Seen:
-    """Return the progress of this node's join. It ends when the node is a member; with `others`, a second member is needed."""
+    """Return the progress of this node's join.
+
+    The join is complete when this node is a member and, if `others` is set, at least one other node is a member too.
+    """
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
         return Seen(f"corolistener runs on node {me}, and has not found the others yet")
@@ -74,7 +80,7 @@ def arrived(status: dict[str, Any], others: bool) -> Seen:
 
 
 def _cluster(conf: Path) -> tuple[Facts, NodeId]:
-    """Return the cluster of this machine, and its node id. Raises RequestRefused if there is none."""
+    """Return the facts of corosync.conf and this machine's node id. Raises RequestRefused if the machine is in no cluster."""
     facts = founding.cluster_here(conf)
     if facts is None:
         raise RequestRefused("no-cluster", f"{conf} names no cluster to take over: `corolistener init` makes a new one")
@@ -96,7 +102,10 @@ def _status(args: argparse.Namespace) -> dict[str, Any] | None:
 
 
 def _refuse_vms(found: Settings) -> None:
-    """Raise RequestRefused if the daemon would suspend this node's VMs: it does so until it knows a majority of daemons."""
+    """Raise RequestRefused if the settings enable VM management.
+
+    During an import, the daemon would suspend this node's VMs until corolistener runs on a majority of the nodes.
+    """
     if found.vms.uri is not None:
         why = "[vms] uri is set, so VMs here would be suspended until corolistener runs on most nodes"
         raise RequestRefused("vms", f"{found.path}: {why}: set it after the import, on all nodes, and restart corolistener")
@@ -125,7 +134,7 @@ def _write(args: argparse.Namespace) -> None:
     if not founding.has_key(found):
         keys.keygen(Path(found.cluster.key_file))
         print(f"wrote {found.cluster.key_file}")
-    keys.load_keys(founding.key_paths(found))  # refuses a key that the daemon would refuse
+    keys.load_keys(founding.key_paths(found))  # fail now if the daemon would reject the key
 
 
 def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:

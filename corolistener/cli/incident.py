@@ -23,9 +23,9 @@ from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 SPARE_MS = 5000
-"""Milliseconds added to an incident's duration when events are requested, because the nodes noticed it at different times."""
+"""Margin in ms added to an incident's duration when querying its events, because nodes detect a failure at different times."""
 SAME_MS = 100
-"""Equal entries of several nodes within this time are shown in one line."""
+"""Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
 NONE = "no incident is recorded"
 
@@ -51,7 +51,10 @@ def _id(text: str) -> str:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0, also if some nodes do not answer: the output names them. Raises ConfigError, EffectError, RequestRefused."""
+    """Print one incident or the list of incidents, and return 0. Raises ConfigError, EffectError, RequestRefused.
+
+    Nodes that do not answer are named in the output, and do not change the exit status.
+    """
     stores = Stores(ask.load(args.config))
     marks = stores.everywhere(Newest(Wanted(codes=MARKS)), QUICK_S)
     if not marks.answers:
@@ -70,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
-    """Return the position of the incident with this id, or of the last one. Raises RequestRefused."""
+    """Return the index of the incident with the id `wanted`, or of the newest incident for None. Raises RequestRefused."""
     for at in reversed(range(len(found))):
         if wanted is None or any(each["fields"]["incident"] == wanted for each in found[at].losses):
             return at
@@ -115,7 +118,7 @@ def _step(step: Step) -> Frame:
 
 
 def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
-    """Yield the milestones in words."""
+    """Yield (time in ms, description) for each main event of the incident."""
     witnesses = incident.witnesses
     for ms, row in steps:
         code, fields, who = row["code"], row["fields"], vm_words.called(names, row["node"])
@@ -131,7 +134,7 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
             yield ms, f"{who} is in a quorum again"
         elif code == "role" and fields["role"] == "master":
             yield ms, f"{who} is master"
-        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # without a `moved` hook there is no database
+        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # "no moved hook" means that no database is configured
             yield ms, f"{who} {DUTIES[code]}"
 
 
@@ -181,8 +184,11 @@ def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
 
 
 def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
-    """Yield a line for each entry. Equal entries share a line, unless that would change the order of a node's entries. The
-    first warning with each code also shows the meaning of the code."""
+    """Yield one line for each log entry of the timeline.
+
+    Identical entries from several nodes are merged into one line, unless merging would reorder a node's entries. The first
+    warning with each log code also shows the meaning of the code.
+    """
     lines: list[tuple[Frame, list[int], str]] = []
     of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
     for step in steps:
@@ -205,7 +211,7 @@ def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
 
 
 def _text(step: Frame, names: dict[int, str]) -> str:
-    """Return the log line, with the names of nodes."""
+    """Return the log line of a timeline step, with node ids replaced by node names."""
     fields = dict(step["fields"])
     for key in fields.keys() & fields_of_nodes(step["code"]):
         fields[key] = ",".join(names.get(int(node), node) if node.isdecimal() else node for node in fields[key].split(","))

@@ -31,7 +31,7 @@ CLUSTER = "VMmanager"
 
 
 def arguments(parser: Parser) -> None:
-    """Add one option for each question, and --dry-run, --yes and --timeout."""
+    """Add an option for each question that `init` asks, and the options --dry-run, --yes and --timeout."""
     parser.add_argument("--name", help=f"cluster name (default: {CLUSTER})")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
@@ -46,7 +46,7 @@ def arguments(parser: Parser) -> None:
 
 
 class Wanted(NamedTuple):
-    """The user's answers. `settings`: the values for the settings file, by (table, key)."""
+    """The user's answers to the questions of `init`. `settings` maps (table, key) to a value for the settings file."""
 
     cluster: str
     addresses: tuple[str, ...]
@@ -55,7 +55,10 @@ class Wanted(NamedTuple):
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; then nothing has changed."""
+    """Create a new cluster on this machine, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
+    """
     found = founding.settings(args)
     conf = Path(found.cluster.corosync_conf)
     present = founding.cluster_here(conf)
@@ -140,7 +143,7 @@ def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> di
 
 
 def _usual(device: str) -> str:
-    """Return the first address of the bridge, or of this machine; "" if there is none."""
+    """Return the default ring address: the first address of the bridge `device`, else of this machine, else ""."""
     own = sorted(
         (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
         key=lambda each: (each.version, each),
@@ -149,7 +152,10 @@ def _usual(device: str) -> str:
 
 
 def _ring(text: str) -> tuple[str, ...]:
-    """The ring addresses. A name is replaced by its address, so that corosync needs no name server. Raises RequestRefused."""
+    """Parse and check a comma-separated list of this machine's ring addresses. Raises RequestRefused.
+
+    Host names are resolved to IP addresses, so that corosync needs no name server.
+    """
     given = [each.strip() for each in text.split(",")]
     found, own = resolved(given), own_addresses()
     for name in given:
@@ -165,7 +171,8 @@ def _ring(text: str) -> tuple[str, ...]:
 
 
 def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
-    """Return the settings of the cloud IP. Raises RequestRefused if another machine has it, or the device is missing."""
+    """Return the settings for the cloud IP. Raises RequestRefused if the address is invalid or in use, or
+    `device` is missing."""
     if text == "none":
         return {}
     try:

@@ -19,7 +19,7 @@ from corolistener.ids import NodeId
 from corolistener.wire.pull import token_of
 
 ASK_S = ADMIT_S + 10
-"""Timeout of the request. Several machines that join at the same time are added one after the other."""
+"""Timeout of the join request in seconds. It allows for queueing: machines that join at the same time are added one by one."""
 LISTED = "the member may have added this machine to the nodelist: `corolistener node remove {}` there removes it"
 
 
@@ -34,7 +34,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError; after an error, this machine is unchanged."""
+    """Add this machine to the cluster, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
+    """
     found = founding.settings(args)
     conf = Path(found.cluster.corosync_conf)
     present = founding.cluster_here(conf)
@@ -65,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
-    """Read the join token, and return the pull request. Raises ConfigError, RequestRefused."""
+    """Read the join token, and return the parameters for fetching the cluster's files. Raises ConfigError, RequestRefused."""
     args.token = "" if args.token_file else "-"
     token = config.join_token(args)
     token_of(token)  # refuses a malformed token before anything is changed
@@ -82,7 +85,10 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
 
 
 def _undo(wanted: Pull, place: NodeId) -> None:
-    """Ask the member that added this machine to remove it from the nodelist. If that fails, print the manual command."""
+    """Undo a failed join: ask the contacted member to remove this machine (node id `place`) from the nodelist.
+
+    If the request fails, print the command that removes the node manually.
+    """
     try:
         ask_removal(wanted, place)
         print(f"node {place} is removed from the nodelist again")
@@ -113,7 +119,7 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
 
 
 def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
-    """Raise RequestRefused if this machine is not in the cluster of the wanted address."""
+    """Raise RequestRefused unless both this machine and the ADDRESS argument are in the nodelist of the local corosync.conf."""
     members = {address for node in present.nodes for address in node.addresses}
     if node_here(present.nodes) is None or not resolved([args.source])[args.source] & _all(members):
         raise founding.other_cluster(conf, present)
@@ -140,7 +146,7 @@ def _wait(args: argparse.Namespace, facts: Facts) -> int:
 
 
 def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
-    """Return an error text if the member reports that this machine is no longer in the nodelist; else ""."""
+    """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
     found, node = founding.settings(args), facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), founding.key_paths(found), found.cluster.pull_port, args.source)
     asked = compare(replace(wanted, timeout_s=ports.PATIENCE_S))
@@ -151,7 +157,7 @@ def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
 
 
 def _ring(text: str) -> tuple[str, ...]:
-    """Return the addresses of --address. Raises RequestRefused if this machine does not have one of them."""
+    """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
     given, own = [each.strip() for each in text.split(",") if each.strip()], own_addresses()
     for each in given:
         if address_of(each) not in own:
@@ -175,7 +181,7 @@ def _fetch(wanted: Pull) -> NodeId | None:
 
 
 def _why(wanted: Pull, found: PullResult) -> str:
-    """Return the reason why no file arrived, with a remedy."""
+    """Return a message that explains why corosync.conf could not be fetched, and what to do."""
     if not found.failures:
         return "; ".join(found.warnings)
     why = found.failures[0][1].removeprefix("refused: ")

@@ -29,7 +29,7 @@ def run(args: argparse.Namespace) -> int:
     """Save the journal or list the saved journals, and return 0. Raises ConfigError, ClientError, EffectError."""
     if args.action == "save":
         path = ask.request(args.config, "journal-dump", {"secrets": not args.redact})["path"]
-        if not path.startswith("/"):  # the daemon sends the reason instead
+        if not path.startswith("/"):  # if saving failed, the daemon sends the reason instead of a path
             raise EffectError("journal", path.strip('"'))
         print(path)
         if not args.redact:

@@ -246,7 +246,7 @@ OBJECTS: dict[str, Keys] = {
     "incident": INCIDENT,
     "report": REPORT,
 }
-"""Objects that more than one output has, by name."""
+"""The JSON objects that appear in the output of several commands, by name."""
 
 OUTPUTS: dict[str, Output] = {
     "-l": Output(

@@ -85,7 +85,7 @@ def _keys(keys: Keys) -> Iterator[str]:
 
 
 def write(docs: Path) -> None:
-    """Write the page."""
+    """Write the manual page corolistener-json(7) below the directory `docs`."""
     (docs / "man/corolistener-json.7").write_text(manual(), encoding="utf-8")
 
 

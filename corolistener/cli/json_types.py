@@ -5,9 +5,13 @@ from typing import NamedTuple
 
 
 class Key(NamedTuple):
-    """One JSON key. `type`: a JSON type, `array of TYPE`, or `object of TYPE` if its keys are not fixed; ` or null` may follow.
-    TYPE can be a name in OBJECTS. `codes`: the possible values of a string, with their meanings; newer daemons may send
-    others."""
+    """The documentation of one JSON key.
+
+    - `type`: a JSON type, `array of TYPE`, or `object of TYPE` for an object with variable keys, optionally followed by
+      `or null`. TYPE can be a name in OBJECTS.
+    - `meaning`: the description for the manual page.
+    - `codes`: the possible values of a string, with their meanings. Newer daemons may send additional values.
+    """
 
     type: str
     meaning: str
@@ -15,11 +19,12 @@ class Key(NamedTuple):
 
 
 Keys = dict[str, Key]
-"""Keys by their path in the object: `lease.ms_left`, or `nodes[].id` for a key of each object in an array."""
+"""Maps the path of each JSON key to its documentation. Example paths: `lease.ms_left`, or `nodes[].id` inside an array."""
 
 
 class Output(NamedTuple):
-    """The JSON output of a command. `like`: the name of an object in OBJECTS whose keys the output also has, or ''."""
+    """The documentation of a command's JSON output. If `like` names an object in OBJECTS, the output also
+    has that object's keys."""
 
     form: str
     keys: Keys

@@ -14,7 +14,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 when all nodes have left the ring. Raises RequestRefused at the first node that stays, ClientError."""
+    """Terminate corosync on the given nodes, one at a time, and return 0 once they have all left the ring.
+
+    Raises RequestRefused as soon as a node cannot be removed, and ClientError if the daemon cannot be reached.
+    """
     names = ask.node_names(args.config)
     for node in ask.node_ids(args.config, args.nodes):
         ask.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})

@@ -47,7 +47,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return the exit status. Raises RequestRefused, ConfigError, EffectError, ClientError; then this node stays a member."""
+    """Take this node out of the cluster, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError, ClientError. If leaving fails, this node stays in the cluster.
+    """
     if args.forget and not args.remove:
         complain("--forget needs --remove")
         return EX_USAGE
@@ -129,7 +132,10 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
 
 
 def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
-    """Leave the ring, and with --remove the nodelist. If the removal fails, start the units again. Return the exit status."""
+    """Leave the ring and return the exit status. With --remove, also remove this node from the nodelist.
+
+    If that removal fails, corosync and corolistener are started again, provided that systemd runs.
+    """
     before = units.observe() if units.systemd() else None
     later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
     if not _shut_down(args):
@@ -155,7 +161,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
 
 
 def _shut_down(args: argparse.Namespace) -> bool:
-    """Request the staged shutdown. Returns False after the timeout. Raises RequestRefused, ClientError."""
+    """Ask the daemon to shut down in stages. Return True on success, False on a timeout. Raises RequestRefused, ClientError."""
     wanted = {"removed": args.remove, "forced": args.force, "drain": True, "wait": args.wait}
     ends = time.monotonic() + args.timeout
     with ask.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:

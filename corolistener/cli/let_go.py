@@ -13,7 +13,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 if nothing is held now, or if the next process takes over; 1 if something could not be released."""
+    """Release the cloud IP, the lock files and the service, unless a new daemon process will take them over.
+
+    Return 1 if something could not be released, else 0.
+    """
     from corolistener.daemon import let_go
 
     return let_go.run(args.config, args.after_stop)

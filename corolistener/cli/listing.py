@@ -11,24 +11,28 @@ import sys
 from corolistener.cli import finish_start, place
 from corolistener.errors import ConfigError, CorolistenerError
 
-TYPE_CHECKING = False  # importing typing takes longer than the daemon's answer
+TYPE_CHECKING = False  # not imported from typing, because that import takes longer than querying the daemon
 if TYPE_CHECKING:
     from typing import Any, NoReturn
 
     Row = dict[str, Any]
 
 PATIENCE_S = 2.0
-"""Timeout in seconds for the daemon. After it, corosync is asked instead."""
+"""Seconds to wait for the daemon's status before falling back to corosync."""
 QUICK_S = 0.5
-"""Timeout in seconds for the finished table. After it, the daemon is asked for its status."""
+"""Seconds to wait for the daemon's preformatted node table before falling back to a normal status request."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
 HEAD, TAIL = b'{"id":1,"ok":{"table":"', b'"}}'
-"""The request for the finished table, and the bytes around it in the answer. A test compares them with wire/control."""
+"""The encoded request for the preformatted node table, and the bytes before and after the table in the daemon's answer. A test
+checks that these constants match wire/control."""
 PIECE = 1 << 16
 
 
 def wanted(words: list[str]) -> tuple[bool, str | None] | None:
-    """Return (as JSON, settings file) for a plain `-l`; None if there are other words, which argparse must parse."""
+    """Parse a `-l` command line without argparse, and return (whether --json is given, the --config path or None).
+
+    Return None if there are other arguments, which argparse must parse.
+    """
     as_json, config, rest = False, None, list(words)
     while rest:
         word = rest.pop(0)
@@ -63,7 +67,11 @@ def run(as_json: bool, config: str | None) -> int:
 
 
 def _directory(config: str | None) -> str:
-    """Return the daemon's run directory, even if the settings file is invalid. Raises ConfigError if no daemon answers then."""
+    """Return the daemon's run directory.
+
+    If the settings file is invalid, look for a daemon that runs with the last good settings. Raises ConfigError if no such
+    daemon answers.
+    """
     try:
         return place.run_directory(config)
     except ConfigError:
@@ -75,7 +83,7 @@ def _directory(config: str | None) -> str:
 
 
 def leave(status: int) -> "NoReturn":
-    """End the process without the interpreter's cleanup, which takes longer than the daemon's answer."""
+    """Exit immediately. This skips the interpreter's cleanup, which takes longer than querying the daemon."""
     posix._exit(status)
 
 
@@ -85,7 +93,10 @@ def discard_output() -> None:
 
 
 def _finished(directory: str) -> str:
-    """Return the table that the daemon in this run directory has formatted; "" if this process must format it from a status."""
+    """Fetch the preformatted node table from the daemon whose sockets are in `directory`.
+
+    Return "" if the table is not available. The caller must then format the table itself.
+    """
     import _socket
 
     answer = b""
@@ -108,7 +119,7 @@ def _finished(directory: str) -> str:
 
 
 def _made_here(directory: str, as_json: bool) -> str:
-    """Return the list, made from a status. Raises CorolistenerError if neither daemon nor corosync can be reached."""
+    """Fetch the status and format the node list locally. Raises CorolistenerError if neither daemon nor corosync answers."""
     finish_start()
     status = _status(directory)
     if status["source"] == "daemon" and (status.get("panic") or not status["quorate"]):

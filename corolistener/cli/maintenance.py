@@ -16,7 +16,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 when the ledger has the change. Raises RequestRefused for `off` if the node is not in maintenance."""
+    """Turn maintenance on or off, and return 0 once the change is in the ledger.
+
+    Raises RequestRefused for `off` if the node is not in maintenance.
+    """
     node, names = ask.node_id(args.config, args.node, lost=True), ask.node_names(args.config)
     name, on = vm_words.called(names, node), args.state == "on"
     ask.request(args.config, "maintenance", {"node": node, "on": on, "drain": False})

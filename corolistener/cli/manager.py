@@ -27,7 +27,7 @@ VALUES = {
     "priority": (r"[0-9]{1,10}", "a whole number"),
     "replication": (r"on|off", "on or off"),
 }
-"""The values of a node that the manager may change, each with its format as a pattern and as a description."""
+"""The node attributes that the manager may change. Each maps to a regex for valid values and a description of that format."""
 
 
 def arguments(verbs: Any) -> None:
@@ -105,7 +105,8 @@ def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
         node = next((each for each in nodes(mgrctl) if each["id"] == str(args.id)), None)
         if node is None:
             raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
-        # The manager's name of a node is free text, and fence agents rely on the name in the nodelist.
+        # Do not copy the node's name from the manager: there it is free text, but fence agents rely on the name in the
+        # nodelist.
         given = {key: node[key] for key in VALUES if node.get(key) and key != "name"}
     for key, value in given.items():
         if key not in VALUES:
@@ -125,7 +126,12 @@ def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None)
 
 @dataclass(slots=True)
 class Host:
-    """A member on which the manager allows VMs. `id`: in the nodelist. `limit` None: any number of VMs."""
+    """A cluster member on which the manager allows VMs.
+
+    - `id`: the node's id in the nodelist.
+    - `vms`: the number of VMs on the node.
+    - `limit`: the maximum number of VMs, or None for no limit.
+    """
 
     id: int
     vms: int
@@ -133,7 +139,10 @@ class Host:
 
 
 def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
-    """Return the `members` that the manager has `listed` and not blocked. A node is found by its address, else by its name."""
+    """Return the cluster `members` that appear in the manager's node list `listed` and are not blocked there.
+
+    Nodes are matched by address, or else by name.
+    """
     found = []
     for member in members:
         same = [node for node in listed if node.get("ip") == member["address"]]
@@ -161,7 +170,10 @@ def _relocate(args: argparse.Namespace) -> int:
 
 
 def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
-    """Start a VM on the first host that the cluster accepts. Returns the reason if it still waits."""
+    """Start a waiting VM, trying the `allowed` nodes with the fewest VMs first, until the daemon accepts a node.
+
+    Return "" if the VM no longer waits for a node, else the reason why it could not be started.
+    """
     vm = ask.find_vm(daemon, name)
     if vm is None or vm["why"] not in WAITING:
         return ""  # an operator has started or stopped the VM in the meantime

@@ -39,7 +39,7 @@ def _facts(parser: argparse.ArgumentParser) -> None:
 
 
 def _addresses(text: str) -> str:
-    """Return the addresses of one node, separated by commas."""
+    """Validate and normalize the comma-separated IP addresses of one node."""
     return ",".join(_address(each.strip()) for each in text.split(","))
 
 
@@ -84,11 +84,13 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
-    """Return each node's capacity and state for VMs, by id; empty if the daemon does not answer. The result includes nodes that
-    are no longer in the nodelist and may have VMs."""
+    """Return each node's VM capacity and whether it accepts VMs, by node id; {} if the daemon does not answer.
+
+    The result includes nodes that were removed from the nodelist but may still have VMs.
+    """
     try:
         with ask.reader(config) as daemon:
-            ask.tell_state(daemon.status(), as_json=True)  # on stderr, because completion reads the list
+            ask.tell_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
             return {each["id"]: each for each in daemon.request("vms", {"most": 0})["nodes"]}
     except CorolistenerError as error:
         complain(f"{error}; only what corosync.conf says is shown")
@@ -131,14 +133,17 @@ def _add(args: argparse.Namespace) -> int:
 
 
 def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:
-    """Return the ids, by address, of the given nodes that are in the nodelist but do not run. They only need a new token."""
+    """Return {address: node id} for the given nodes that are already in the nodelist but not in the ring.
+
+    Such nodes are not added again. They only need a new join token.
+    """
     with ask.reader(config) as daemon:
         absent = {node["ip"]: node["id"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
     return {each: absent[first] for each in addresses if (first := each.partition(",")[0]) in absent}
 
 
 def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
-    """Print how these nodes (id, address) join. Each has its own token."""
+    """Print the join command, and a separate join token for each of the `nodes`, which are (id, address) pairs."""
     what = f"node {nodes[0][0]} is" if len(nodes) == 1 else f"nodes {vm_words.enumerated([str(node) for node, _ in nodes])} are"
     print(f"{what} in the nodelist. On {'the' if len(nodes) == 1 else 'each'} new machine, as root:")
     try:

@@ -58,7 +58,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def lines(nodes: Sequence[dict[str, Any]], addresses: bool) -> Iterator[str]:
-    """Yield cman's table. Times are local."""
+    """Yield the lines of the node table in the format of `cman_tool nodes`. Times are in the local time zone."""
     if count := sum(node["state"] == "disallowed" for node in nodes):
         yield f"NOTE: There {'is 1 disallowed node' if count == 1 else f'are {count} disallowed nodes'}."
         yield "NOTE: All members show the same list. `corolistener status` says what happens next."

@@ -4,11 +4,12 @@ from corolistener.errors import ConfigError
 
 PATH = "/etc/corolistener/corolistener.toml"
 RUN_DIRECTORY = "/run/corolistener"
-"""Copies of constants in daemon/settings and wire/control, because their import takes too long. A test compares them."""
+"""Copies of constants from daemon/settings and wire/control, which are too slow to import. A test checks
+that the copies match."""
 
 
 def run_directory(config: str | None) -> str:
-    """The value `[paths] run` of a settings file; None is the default file. Raises ConfigError if the file cannot be used."""
+    """Return `[paths] run` from the settings file `config` (None: the default file). Raises ConfigError if it is unusable."""
     path = config or PATH
     try:
         with open(path, encoding="utf-8") as file:
@@ -23,7 +24,10 @@ def run_directory(config: str | None) -> str:
 
 
 def _plain(text: str) -> str:
-    """Return `[paths] run` if it has the usual syntax, the default if it is missing, and "" if a TOML parser is needed."""
+    """Extract `[paths] run` from the settings text without a TOML parser.
+
+    Return the default directory if the key is missing, and "" if the syntax is unusual and needs a real parser.
+    """
     table = ""
     for line in text.split("\n"):
         bare = line.partition("#")[0].strip()

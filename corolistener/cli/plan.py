@@ -14,7 +14,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 if all VMs would run again, else 1."""
+    """Print where the VMs would restart if the given nodes were lost. Return 0 if all VMs would run again, else 1."""
     lost = ask.node_ids(args.config, args.lose, lost=True)
     names = ask.node_names(args.config)
     with ask.reader(args.config) as daemon:

@@ -31,8 +31,11 @@ MEND = "open it in the firewalls of both machines"
 
 
 class Port(NamedTuple):
-    """The ports `first` to `last`; a single port has both equal. `idle`: the warning if no program listens there; "" if that is
-    normal."""
+    """A range of ports that must be open between the nodes.
+
+    - `first`, `last`: the inclusive bounds of the range. They are equal for a single port.
+    - `idle`: the warning to show if no program listens on the port, or "" if having no listener is normal.
+    """
 
     protocol: str
     first: int
@@ -81,7 +84,7 @@ def table(settings: Settings, document: Document) -> list[Port]:
 
 
 def refuse_taken(settings: Settings, document: Document) -> None:
-    """Raise RequestRefused if another program has a port on which corosync or corolistener must listen here."""
+    """Raise RequestRefused if another program is using a port that corosync or corolistener needs on this machine."""
     facts = read_facts(document)
     me = next((node for node in facts.nodes if node.nodeid == node_here(facts.nodes)), None)
     for port, text in zip(ring(document), me.addresses if me is not None else (), strict=False):
@@ -103,7 +106,7 @@ def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], st
 
 
 def look(found: Found) -> Iterator[Finding]:
-    """Check that the ports of the other nodes answer, and that their libvirt and this node's accept each other."""
+    """Check that the ports of the other nodes are reachable, and that a TLS handshake with libvirt on each node succeeds."""
     if found.facts is None or found.document is None:
         return
     here = node_here(found.facts.nodes)
@@ -126,14 +129,14 @@ def look(found: Found) -> Iterator[Finding]:
 
 
 def _handshake(node: NodeFacts, port: Port) -> str:
-    """Return the warning if TLS to a node's libvirt fails; "" if it does not."""
+    """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
     why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
     mend = "`corolistener config keygen --tls` on both nodes makes certificates that fit"
     return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
 
 
 def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
-    """Yield a warning for each port of a node that cannot be used. `links`: its ports of the ring that do not answer."""
+    """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
     if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
         yield f"{node.addresses[0]} (node {node.nodeid}) answers on no port: it is off, or a firewall is in between"
         return

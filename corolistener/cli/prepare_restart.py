@@ -11,7 +11,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0, after printing how long the start of the next process may take."""
+    """Prepare the daemon for a restart, print how much time the new daemon process has to start, and return 0."""
     answer = ask.request(args.config, "prepare-restart", {})
     print(f"prepared: the next process has {answer['restart_ms']} ms to come up; everything stays as it is until then")
     return 0

@@ -16,8 +16,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """End the panic, or open the ledger with --ledger, and return 0. Raises RequestRefused if there is nothing to end or
-    open."""
+    """End the panic or, with --ledger, force the ledger open. Return 0.
+
+    Raises RequestRefused if there is no panic to end, or no waiting ledger to open.
+    """
     if args.ledger:
         answer = ask.request(args.config, "open-ledger", {})
         print("the ledger is open" if answer["in_force"] else "asked for; it opens as soon as a majority has it on disk")

@@ -77,9 +77,9 @@ PROOF = {
     "suspend": "its daemon has suspended everything by now",
     "operator": "an operator says so",
 }
-"""The proof that a node runs nothing (core/model/config.ProofKind)."""
+"""The text for each kind of proof that a lost node runs nothing (core/model/config.ProofKind)."""
 CHOICE = {"most-memory-left": "the most memory is left there", "together": "it has to be with"}
-"""Why a VM was given a node (core/placement/planner.Choice)."""
+"""The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
 OWED = {
     "no-proof": "it is not proven yet that its node runs nothing",
     "no-room": "no node takes it",
@@ -133,7 +133,7 @@ def word(words: dict[str, str], code: object) -> str:
 
 
 def obstacle(node: dict[str, Any], code: str) -> str:
-    """Return the meaning of `code`, one of the reasons why this node cannot be master. `node` is its entry in a status."""
+    """Return the text for `code`, a reason why a node cannot be master. `node` is the node's entry in the daemon's status."""
     unable = node.get("unable") if code == "cannot-serve" else None  # an older daemon does not send this key
     return word(WHY, code) + (f": {unable}" if unable else "")
 
@@ -165,11 +165,12 @@ def panic(told: dict[str, Any]) -> str:
 
 
 NO_QUORUM = "this node has no quorum: what follows is what it last knew"
-"""The first line of output on a node that was cut off, because the other nodes may have continued without it."""
+"""The warning at the top of the output on a node without quorum. The node's data may be stale, because the other nodes may have
+continued without this node."""
 
 
 def first_lines(status: dict[str, Any]) -> list[str]:
-    """Return the lines that every output about the cluster begins with, in a panic and without a quorum."""
+    """Return the warnings that precede any output about the cluster: one line for a panic, and one for a missing quorum."""
     return ([panic(status["panic"])] if status.get("panic") else []) + ([] if status["quorate"] else [NO_QUORUM])
 
 
@@ -224,7 +225,10 @@ def narrow(answer: dict[str, Any]) -> str:
 
 
 def probation(answer: dict[str, Any]) -> str:
-    """Return the line about the probation time of a change; "" if an older daemon does not report this time."""
+    """Return a line that states how long a change can still be rolled back automatically (its probation).
+
+    Return "" if the answer has no probation time, because the change needs no probation or the daemon is older.
+    """
     if "probation_ms" not in answer:
         return ""
     return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, it is undone"
@@ -241,7 +245,10 @@ def rolled_back(told: dict[str, Any]) -> str:
 
 
 def join_command(source: str) -> str:
-    """Return the command to join through the member `source`. It has no token, because all users can see command lines."""
+    """Return the command with which a new node joins through the member at `source`.
+
+    The command does not include the join token, because command lines are visible to all users.
+    """
     return f"corolistener join {source or 'ADDRESS-OF-THIS-NODE'}"
 
 
@@ -265,7 +272,8 @@ def table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 
 def width(text: str) -> int:
-    """How many columns a terminal needs for `text`: two for a wide letter of East Asia or an emoji, none for an accent."""
+    """Return the width of `text` in terminal columns. Wide East Asian characters and emoji count as 2,
+    combining accents as 0."""
     if text.isascii():
         return len(text)
     letters = [each for each in normalize("NFC", text) if category(each) not in ("Mn", "Me")]

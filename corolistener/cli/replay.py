@@ -33,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
     before: int | None = None
     for entry, decided in journal.replay(journal.load(args.file)):
         if decided != entry.actions and redact.packed(values.pack(decided)) == values.pack(entry.actions):
-            decided = entry.actions  # they differ only in a secret that was removed from the journal
+            decided = entry.actions  # the actions differ only in a secret that was redacted in the journal
         steps, differs = steps + 1, decided != entry.actions
         differing += differs
         for line in [_frame(entry, decided, args.redact)] if args.json else _block(entry, decided, before):

@@ -20,18 +20,22 @@ from corolistener.errors import RequestRefused
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
-"""Extra seconds to wait after a probation, so that a rollback that began in its last moment can reach the files."""
+"""Extra seconds to wait after the probation of a change, so that a last-moment rollback has time to rewrite corosync.conf."""
 
 
 def run(args: argparse.Namespace) -> int:
-    """Rotate, or continue a rotation. Returns the exit status. Raises RequestRefused, ConfigError, ClientError."""
+    """Rotate the shared key, or resume an interrupted rotation. Return the exit status.
+
+    Raises RequestRefused, ConfigError, ClientError.
+    """
     found, document = founding.settings(args), founding.corosync_conf(args)
     paths = founding.key_paths(found)
     new = keys.successors(paths)
     _require_usual_place(document)
     _require_all(args)
     wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
-    # The first node gets the offer first, and drops it last. So it refuses a second rotation, and can always continue this one.
+    # The node with the lowest id is the first to store the new key and the last to delete its rotation state. So that node
+    # rejects a second, concurrent rotation, and an interrupted rotation can always be resumed there.
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
 
     def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
@@ -54,14 +58,15 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _require_usual_place(document: Document) -> None:
-    """Raise RequestRefused if corosync has its key in a place that a rotation does not change."""
+    """Raise RequestRefused if corosync.conf has an inline key or a custom key file, because a rotation
+    would not replace either."""
     if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
         mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push`"
         raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
 
 
 def _require_all(args: argparse.Namespace) -> None:
-    """Raise RequestRefused if a node is not a member: with only the old key, it could never come back."""
+    """Raise RequestRefused unless all nodes are members. A node that missed the new key could never rejoin."""
     with ask.reader(args.config) as daemon:
         absent = [node["id"] for node in daemon.status()["nodes"] if not node["member"]]
     if absent:
@@ -81,7 +86,10 @@ def _tell(node: NodeFacts, wanted: Pull) -> None:
 
 
 def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
-    """Make corosync on all nodes read its key from `keyfile` (None: the default). Returns when no rollback is possible."""
+    """Make corosync on all nodes read its key from `keyfile` (None: the default file).
+
+    Blocks until the probation of this change has ended, so that the change can no longer be rolled back.
+    """
     document = founding.corosync_conf(args)
     if ring_key(document) is None:
         return
@@ -92,13 +100,16 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
 
 
 def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
-    """Undo the setting that the master has added for the new key (coroconf/rekey)."""
+    """Restore totem.miss_count_const to its value in `before`. The master lowers it for a key change (coroconf/rekey)."""
     document, value = founding.corosync_conf(args), before.get(rekey.MISS_COUNT)
     if document.get(rekey.MISS_COUNT) != value:
         _push(args, rekey.with_totem(document, rekey.MISS_COUNT, value))
 
 
 def _push(args: argparse.Namespace, document: Document) -> int:
-    """Put a file into force, and return its probation in ms. A change that cannot break the ring has none."""
+    """Apply `document` as the new corosync.conf on all nodes, and return the probation time of the change in ms.
+
+    The time is 0 if the change cannot break the ring.
+    """
     answer = ask.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
     return int(answer.get("probation_ms", 0))

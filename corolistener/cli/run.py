@@ -15,8 +15,9 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Run the daemon and return its exit status."""
     with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text("corolistener", "ascii")  # for ps, top and the kernel's log, instead of "python3"
-    gc.disable()  # the imports make many objects and no garbage
+        # Set the process name that ps, top and the kernel log show instead of "python3".
+        Path("/proc/self/comm").write_text("corolistener", "ascii")
+    gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
     from corolistener.daemon import main
 
     gc.freeze()

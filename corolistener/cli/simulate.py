@@ -46,7 +46,7 @@ WORDS = {
     "StartCorosync": "starts corosync here",
     "TellExpected": "tells votequorum how many votes to expect",
 }
-"""The texts for actions. Log entries are shown as in the log."""
+"""The description of each action type in the timeline. Log entries need no description: they are printed as in the log."""
 
 
 def arguments(parser: Parser) -> None:
@@ -70,7 +70,8 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 if all expectations and safety rules hold, else 1. Raises ConfigError if the story is not valid."""
+    """Run the simulation. Return 0 if all expectations and safety rules hold, else 1. Raises ConfigError
+    for an invalid scenario."""
     if (args.file is None) == (args.seed is None):
         complain("simulate needs either a story FILE or --seed N")
         return EX_USAGE
@@ -147,7 +148,7 @@ class _Json(_Text):
 
 
 def worded(what: Note | Answer | TicketedAction | str) -> str | None:
-    """Return one line for people; None if the entry is not shown."""
+    """Format a log entry, answer or action as one human-readable line. Return None if the timeline omits the item."""
     text = shown(what)
     name = type(what).__name__
     if text is None or name not in WORDS:
@@ -183,7 +184,7 @@ def _story(path: str, teller: _Text) -> int:
 
 
 def _block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
-    """Run one block of the story and show it. Returns whether the output is as expected."""
+    """Run one block of the scenario and print what happens. Return whether the output is as expected."""
     broken, lines, teller = "", block.output, seen.teller
     try:
         lines = player.play(block.commands, block.line)
@@ -225,7 +226,7 @@ def _seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _
 
 
 class _Seen:
-    """Shows log entries, actions and faults, each once."""
+    """Prints the log entries, actions and faults of a simulation, and tracks its position so that nothing is printed twice."""
 
     def __init__(self, teller: _Text) -> None:
         self.teller = teller
@@ -233,7 +234,7 @@ class _Seen:
         self.told = self.struck = 0
 
     def show(self, world: World) -> None:
-        """Show everything that is new, including faults, in the order of time."""
+        """Print the log entries, actions and faults that occurred since the last call, in chronological order."""
         if world is not self.world:
             self.world, self.told, self.struck = world, 0, 0
         faults = deque(world.struck[self.struck :])

@@ -34,7 +34,7 @@ def run(args: argparse.Namespace) -> int:
 def fetch(daemon: Client) -> dict[str, Any]:
     """Return what `status --json` prints. Raises ClientError."""
     status = daemon.status()
-    with contextlib.suppress(RequestRefused):  # an older daemon does not know these requests
+    with contextlib.suppress(RequestRefused):  # an older daemon does not support the requests `vms` and `info`
         told = daemon.request("vms", {"most": 0})
         status["vms"] = {key: told[key] for key in ("states", "owed", "nodes")}
         status["info"] = daemon.request("info", {})
@@ -101,7 +101,7 @@ def _version(status: dict[str, Any]) -> str:
 
 
 def _upgrade(level: int, nodes: list[int]) -> str:
-    """Show which members must be upgraded before the cluster uses everything that the newest version can do."""
+    """Return a sentence that names the members whose older version keeps the cluster at protocol level `level`."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
     return f"the cluster uses protocol level {level}, because {who} no higher one yet"
 
@@ -127,7 +127,7 @@ def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the problems of corosync or its network. An older daemon does not send these keys."""
+    """Yield (label, text) for each problem of corosync or its network. The status of an older daemon lacks this information."""
     if status.get("foreign"):
         yield "corosync", status["foreign"]
     for each in status.get("missing_links", ()):
@@ -173,8 +173,11 @@ def _ledger(ledger: dict[str, Any]) -> str:
 
 
 def _owed(debt: dict[str, Any], quorate: bool) -> str:
-    """Describe the VMs that a lost node may still run. Without a quorum, the text only calls that node unreachable, because
-    this node itself is cut off."""
+    """Describe the VMs that a lost node may still run.
+
+    If the local node has no quorum, the text calls the lost node unreachable instead of gone, because the local node is itself
+    cut off.
+    """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key
         proof = f"not seen since the cluster started, its fence agent waits {render.duration(debt['agent_waits_ms'])} more"

@@ -24,9 +24,13 @@ LIMIT_S, QUICK_S = 5.0, 2.0
 
 @dataclass(slots=True)
 class Found:
-    """The combined answers of stores. `missing`: the stores that did not answer, with reasons. `shortened`: the stores that
-    omitted events. `ahead_s`: seconds by which each node's clock is ahead of the local clock. `answers`: the number of
-    answers."""
+    """The combined answers of several event stores.
+
+    - `missing`: the stores that did not answer, each with the reason.
+    - `shortened`: the stores whose answer was truncated.
+    - `ahead_s`: the seconds by which each node's clock is ahead of the local clock.
+    - `answers`: the number of stores that answered.
+    """
 
     events: dict[tuple[str, int], Row] = field(default_factory=dict)
     pasts: list[Past] = field(default_factory=list)
@@ -36,7 +40,7 @@ class Found:
     answers: int = 0
 
     def add(self, who: str, read: Callable[[], Sent]) -> None:
-        """Add the answer that `read` returns, or its error."""
+        """Call `read` to query the store `who`, and merge its answer. If the query fails, record the error in `missing`."""
         try:
             sent = read()
         except CorolistenerError as error:
@@ -58,7 +62,11 @@ class Found:
 
 
 class Stores:
-    """Queries the stores. `place`: this node's store. `names`: the node names by id; empty if corosync.conf cannot be used."""
+    """Queries the event stores of this node and of the other nodes.
+
+    - `place`: the location of this node's store.
+    - `names`: the node names by id; empty if corosync.conf is unusable.
+    """
 
     def __init__(self, settings: Settings) -> None:
         place = settings.events()
@@ -73,7 +81,7 @@ class Stores:
             nodes = ()
         self.names = vm_words.names_of({"id": int(node.nodeid), "name": node.name} for node in nodes)
         self._owners = {address: self.names[node.nodeid] for node in nodes for address in node.addresses}
-        self._sources = [""]  # no source: all nodes of corosync.conf
+        self._sources = [""]  # an empty address means: query all nodes in corosync.conf
         self._silent: list[str] = []
 
     def node(self, node: str) -> int:
@@ -81,14 +89,20 @@ class Stores:
         return int(node) if re.fullmatch("[0-9]{1,10}", node) else ask.meant(node, list(self.names.items()))
 
     def here(self, question: Question, found: Found | None = None) -> Found:
-        """Query this node's store. Events move from the file to the database, so the file is read first to miss no event."""
+        """Query this node's event store: first the local file, then the shared database if one is configured.
+
+        Events move from the file to the database, so the opposite order could miss an event that moves between the two reads.
+        """
         found = found or Found()
         for place in filter(None, self.place):
             found.add("here", partial(look_up, place, question))
         return found
 
     def everywhere(self, question: Question, limit_s: float = LIMIT_S) -> Found:
-        """Query all nodes. A dead node causes one delay of `limit_s`: later queries go only to the nodes that have answered."""
+        """Query the event stores of all nodes, with the timeout `limit_s`.
+
+        Later queries skip the nodes that did not answer, so a dead node causes only one timeout.
+        """
         from corolistener.effects.detached import started
         from corolistener.effects.pull import Pull, compare
 

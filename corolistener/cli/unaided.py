@@ -28,14 +28,17 @@ UNKNOWN = (
     *("bad_messages", "ledger", "owed", "proven", "foreign", "unusable", "differences", "missing_links", "corosync_stopped"),
     *("rolled_back", "panic", "hook"),
 )
-"""The keys of a status, in order. Keys that corosync does not know stay null. A test compares them with those of a daemon."""
+"""All keys of a daemon's status, in order. A key stays null if corosync cannot provide its value. A test checks this list
+against a real status."""
 
 
 def status_from_corosync(why: str) -> Row:
-    """Return the part of a status that corosync knows. `why` is printed on stderr: the reason why the daemon was not asked.
+    """Build a partial status from corosync's data. Raises CorolistenerError if corosync cannot be reached.
 
-    Only daemons know the master: it need not be the node with the highest priority. So the role of a member is null, unless
-    there is no quorum and so no master. Raises CorolistenerError if corosync cannot be reached either.
+    `why` is the reason why the daemon is unavailable, and is printed on stderr.
+
+    The master cannot be derived from corosync's data, because it is not always the node with the highest priority. So each
+    member's role is null (unknown). Without a quorum there is no master, and the role is "-".
     """
     try:
         with Cmap() as cmap, Quorum() as quorum:
@@ -104,6 +107,6 @@ def _first_address(links: str) -> str:
 
 
 def _number(value: object) -> int:
-    """Return the value as a number, else 0. corosync stores keys that it does not know as text, without a check."""
+    """Convert a cmap value to a number; 0 if it is invalid. corosync stores custom keys such as `prio` as unvalidated text."""
     text = str(value)
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0

@@ -65,7 +65,8 @@ EX_USAGE, EX_CONFIG = 2, 78
 FULL = (errno.ENOSPC, errno.EDQUOT)
 PROGRAM = "corolistener"
 CONFIG = "--config"
-"""The only option with a value that may be given twice, because scripts put it in front of what their users type."""
+"""Unlike other options that take a value, --config may be repeated, because wrapper scripts prepend it to
+the user's arguments."""
 
 
 class Parser(argparse.ArgumentParser):
@@ -78,7 +79,7 @@ class Parser(argparse.ArgumentParser):
         )
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """Do the same as ArgumentParser, but keep the words for `error`."""
+        """Parse as ArgumentParser does, and save the arguments so that `error` can add a hint."""
         self._words = list(args or ())
         return super().parse_known_args(args, namespace)
 
@@ -109,7 +110,8 @@ class Parser(argparse.ArgumentParser):
         return args
 
     def options(self, valued: bool = False) -> list[str]:
-        """Return all options of this parser and of its subcommands. `valued`: only those that take a value."""
+        """Return all options of this parser and its subcommands. If `valued` is set, return only the
+        options that take a value."""
         found = [option for option, action in self._option_string_actions.items() if not valued or action.nargs != 0]
         for action in self._actions:
             if isinstance(action, argparse._SubParsersAction):
@@ -154,8 +156,8 @@ def nearest(word: str, known: Iterable[str]) -> str:
 
 
 _complaints = set[str]()
-"""The error messages that were already printed. They can repeat: a verb may load the settings or ask the daemon several
-times."""
+"""The error messages already printed. Used to suppress duplicates, which occur when a verb loads the settings or queries the
+daemon several times."""
 
 
 def complain(message: object) -> None:
@@ -166,7 +168,7 @@ def complain(message: object) -> None:
 
 
 def run(words: Sequence[str]) -> int:
-    """Run the verb in `words` and return its exit status. Raises SystemExit if argparse has already printed the answer."""
+    """Run the verb in `words` and return its exit status. Raises SystemExit after --help, --version or an argparse error."""
     _complaints.clear()
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # a terminal that is not UTF-8 cannot show every name
@@ -215,7 +217,8 @@ def _run(command: Callable[[], int], args: argparse.Namespace) -> int:
 
 
 def module_of(verb: str) -> ModuleType:
-    """Import the module of a verb. Its name has _ for -, and a _ at its end if Python reserves the word."""
+    """Import the module of a verb. In the module name, `-` becomes `_`, and a Python keyword gets a
+    trailing `_` (`import_`)."""
     name = verb.replace("-", "_")
     return importlib.import_module(f"corolistener.cli.{name}{'_' if keyword.iskeyword(name) else ''}")
 
@@ -236,7 +239,7 @@ def interruptible() -> Iterator[None]:
         return
 
     def ignored(lost: Any) -> None:
-        """End the program if Python cannot raise the interrupt, because it came during a destructor or a callback."""
+        """End the program if Python discarded a KeyboardInterrupt because it was raised in a destructor or a callback."""
         if lost.exc_type is KeyboardInterrupt:
             signal.raise_signal(signal.SIGINT)
         sys.__unraisablehook__(lost)
@@ -288,7 +291,7 @@ def guarded(verb: Callable[[], int]) -> int:
         return 1
     except OSError as error:
         if error.errno not in FULL or error.filename is not None:
-            raise  # a bug: expected errors of files are CorolistenerErrors
+            raise  # this is a bug, because expected file errors are raised as CorolistenerError
         listing.discard_output()
         complain(f"standard output: {error.strerror}")
         return 1

@@ -117,7 +117,8 @@ def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
 
 
 def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
-    """Send an operator request. Returns the id of the node that it concerns, 0 for none. Raises RequestRefused."""
+    """Send a request about the VM to the daemon. Return the node id in the answer, or 0 without a node.
+    Raises RequestRefused."""
     return int(ask.request(args.config, verb, {"vm": args.name, **wanted})["node"] or 0)
 
 

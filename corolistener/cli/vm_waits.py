@@ -11,9 +11,10 @@ Frame = dict[str, Any]
 MOVES_MOST = 2
 """`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
-"""Number of successive polls that must see a VM as given up, because the master may still give it to another node."""
+"""Number of consecutive polls in which a VM must be given up or unable to move before the wait fails. One poll is not enough,
+because the master may still place the VM on another node."""
 OBSTACLES_MOST = 3
-"""Maximum number of VMs whose obstacle is shown."""
+"""Maximum number of VMs for which `drain` shows why they cannot move."""
 UNBEGUN = 40
 """Number of polls to wait for a move to begin. After that, the move counts as failed."""
 
@@ -36,7 +37,11 @@ class Vm:
         raise NotImplementedError
 
     def hopeless(self, vm: Frame) -> Seen | None:
-        """Return a failure if the VM will not run: it is frozen, or given up in a generation newer than `before`."""
+        """Return a failure if the VM is not going to run, else None.
+
+        The VM is not going to run if it is frozen, or if its node has given up on a start attempted after our request (that is,
+        in a newer generation than `before`).
+        """
         anew = vm["generation"] > self.before["generation"]
         self.given_up = self.given_up + 1 if vm["why"] == "given-up" and anew else 0
         if vm["frozen"] or self.given_up >= SURE:
@@ -125,7 +130,10 @@ class Draining:
         return Seen(f"{line}; the cluster tries again", 1) if self.stuck >= SURE else Seen(line)
 
     def _failures(self, left: list[dict[str, Any]]) -> dict[str, str]:
-        """Count the moves that have begun. Returns the last error of each VM: nodes report it only until the move ends."""
+        """Count newly started moves, and return the last error of each remaining VM, by name.
+
+        The errors are cached here, because a node stops reporting an error when the move ends.
+        """
         moving = {vm["name"] for vm in left if vm["to"] is not None}
         self.moves.update(moving - self.moving)
         self.moving = moving
@@ -134,7 +142,7 @@ class Draining:
         return {vm["name"]: self.failed[vm["name"]] for vm in left if vm["name"] in self.failed}
 
     def _stays(self, daemon: Client) -> dict[str, str]:
-        """Return the reason why VMs cannot leave the node as long as nothing else changes, by name."""
+        """Return {VM name: reason} for the VMs that cannot leave the node in the cluster's current state."""
         planned = daemon.request("plan", {"drain": self.node})
         why = {each["vm"]: vm_words.refusals(each["refusals"]) for each in planned["owed"]}
         return why | {each["vm"]: f"frozen: it {each['why']}" for each in planned["frozen"]}

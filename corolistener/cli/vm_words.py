@@ -22,7 +22,7 @@ def called(names: dict[int, str], node: object) -> str:
 
 
 def enumerated(words: Sequence[str], most: int = 20) -> str:
-    """Join words as `a`, `a and b` or `a, b and c`. Words after the first `most` are replaced by their number."""
+    """Join words as `a`, `a and b` or `a, b and c`. A list longer than `most` is truncated and ends with `and N more`."""
     shown = [*words[:most], *([f"{len(words) - most} more"] if len(words) > most else [])]
     return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
 
@@ -59,11 +59,11 @@ PAUSES = {
     "panicked": "its system has crashed",
     "watchdog": "its own watchdog has stopped it",
 }
-"""Why a VM is suspended, by the code in the frame."""
+"""The text for each reason why a VM is suspended, by the `pause` code that the daemon sends."""
 
 
 def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
-    """Yield the problems of a VM, and its migration."""
+    """Yield a description of each problem of a VM, and of a move that is in progress."""
     if pause := vm.get("pause"):  # an older daemon does not send this key
         yield f"suspended: {PAUSES.get(pause, pause)}"
     if vm["frozen"]:
@@ -150,7 +150,7 @@ def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
 
 
 def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Format `facts`, one per line. Control characters are replaced."""
+    """Format (label, text) pairs as aligned lines. Control characters are replaced."""
     return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
 
 

@@ -21,7 +21,7 @@ def number(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 when corosync.conf of all members has the change. Raises RequestRefused, ClientError."""
+    """Set a node's votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
     node = {} if args.node is None else {"node": ask.node_id(args.config, args.node)}
     return change(args.config, "votes", {"votes": args.votes, **node})
 

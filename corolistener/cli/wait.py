@@ -18,7 +18,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Return 0 or EX_TIMEOUT. Raises ConfigError, and ClientError if this user may not ask the daemon."""
+    """Wait until this node is a member (with -q: of a quorate cluster). Return 0, or EX_TIMEOUT after the timeout.
+
+    Raises ConfigError, and ClientError if the user has no permission to connect to the daemon.
+    """
     status = waiting.until(args.timeout, lambda: _look(args), "`corolistener check` looks for the reason")
     return EX_TIMEOUT if status == waiting.EX_NOT_YET else status
 

@@ -19,7 +19,8 @@ EX_NOT_YET = 3
 
 
 class Seen(NamedTuple):
-    """The present state in one line. `status` is the exit status if the operation has ended, else None."""
+    """The result of one poll. `line` describes the progress. `status` is the exit status if the operation
+    has ended, else None."""
 
     line: str
     status: int | None = None
@@ -29,7 +30,10 @@ Look = Callable[[Client], Seen]
 
 
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
-    """Add the options --wait, --no-wait and --timeout. `instead`: arguments that exclude them, because they need no waiting."""
+    """Add the options --wait, --no-wait and --timeout.
+
+    `instead` lists arguments, such as --dry-run, that leave nothing to wait for and so cannot be combined with these options.
+    """
     wait = parser.add_argument(
         "--wait", action="store_true", default=True, help="wait until the operation finishes (the default)"
     )
@@ -100,7 +104,7 @@ def _ended(progress: "Progress", seen: Seen) -> int:
 
 
 class Progress:
-    """Prints each new line. On a terminal it replaces the previous line."""
+    """Prints progress lines. On a terminal, each new line overwrites the previous line."""
 
     def __init__(self) -> None:
         self._terminal = sys.stdout.isatty()

@@ -41,7 +41,7 @@ def offer(parser: argparse.ArgumentParser, command: str) -> None:
 
 
 class _Page(io.StringIO):
-    """Collects one output. `isatty` returns the same as for the real output, so that colours are kept."""
+    """Captures the output of one run of a listing. `isatty` mirrors the real stdout, so that colours are kept."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -52,10 +52,10 @@ class _Page(io.StringIO):
 
 
 def repeat(listing: Callable[[], int], as_json: bool) -> int:
-    """Run `listing` until KeyboardInterrupt. JSON is printed on one line for each change.
+    """Run `listing` repeatedly until KeyboardInterrupt, and print its output whenever it changes. JSON is printed on one line.
 
-    Returns only if the first run fails without an output, with its exit status. Later errors are shown and the listing is
-    tried again, because the daemon may be restarting.
+    If the first run fails without output, return that run's exit status. Errors in later runs are printed and do not end the
+    loop, because the daemon may be restarting.
     """
     shown = None
     while True:

@@ -21,7 +21,10 @@ Frame = dict[str, Any]
 
 
 class Facts(NamedTuple):
-    """A daemon's current or past facts (daemon/overview). `vm`: the VM that the user asks about; None if it is not managed."""
+    """The current or past state of the cluster, in the format of daemon/overview.
+
+    `vm` is the VM that the user asks about. It is None if the question is not about a managed VM.
+    """
 
     cluster: Frame
     nodes: list[Frame]
@@ -59,7 +62,7 @@ def run(args: argparse.Namespace) -> int:
             cluster, nodes = overview(daemon.status(), daemon.request("vms", {"most": 0})["nodes"])
         facts = Facts(cluster, nodes, ask.vm(args.config, vm) if vm is not None else None)
     for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
-        print(one_line(line), flush=True)  # the next line may wait for other nodes
+        print(one_line(line), flush=True)  # flush, because computing the next line can block on other nodes
     return 0
 
 
@@ -124,7 +127,8 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 
 def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
-    """Yield the node to which a VM would go now, and whether each other node can take the VM."""
+    """Yield lines that explain where a VM would start if its node were lost now, and whether each other
+    node can take the VM."""
     names = vm_words.names_of(nodes)
     here = vm_words.called(names, vm["node"])
     with ask.reader(config) as daemon:

@@ -18,15 +18,18 @@ CAUSES = {
     "given-up": "{} could not keep it running",
     "ordered": "an operator asked for it",
 }
-"""Why the planner was asked (core/placement/choices)."""
+"""The text for each reason why a VM needed a new node (core/placement/choices)."""
 DECISIONS = ("vm-chosen", "vm-placed", "vm-moves")
 NEWEST = 200
 """How many events of each store are searched for the last decision."""
 
 
 def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
-    """Return the best record of that time, and a line that names its node. The other nodes are asked if this node was not in
-    the quorum then. Raises RequestRefused if no node has a record."""
+    """Return the most reliable record of the cluster's state at `time`, and a heading that names the node that recorded it.
+
+    The other nodes are queried unless this node was running and quorate at that time. Raises RequestRefused if no node has a
+    record.
+    """
     question = At(time, storable(vm)[:255] if vm is not None else None)
     found = stores.here(question)
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
@@ -41,8 +44,11 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
 
 
 def _worth(past: Past) -> tuple[object, ...]:
-    """Return the sort key of a record: the newest primary view is best. Quorum is not part of the key, because a node that
-    still shows a quorum after another node of its view lost it may be dead."""
+    """Return a sort key that ranks records of the past by reliability. The record with the newest primary view ranks highest.
+
+    Quorum is deliberately ignored. If two nodes have the same view and only one recorded a loss of quorum, the other node may
+    have died before it could record the loss.
+    """
     return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
 
@@ -52,8 +58,10 @@ def rule(code: str, joined: str) -> str:
 
 
 def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:
-    """Return events by time, and the node names. Return None if no store is readable: `why` can explain the present without
-    it."""
+    """Return the matching events sorted by time, and the node names.
+
+    Return None if no event store is readable. This is not an error, because `why` can explain the current state without events.
+    """
     try:
         stores = Stores(ask.load(config))
     except ConfigError:
@@ -64,7 +72,7 @@ def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tupl
 
 
 def last_master(config: str | None, until: datetime | None, master: int | None) -> Iterator[str]:
-    """Yield since when this node knows `master` as master, if another node was master before."""
+    """Yield a line that names the previous master and the time when this node saw `master` take over, if that is recorded."""
     rows, names = _events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
@@ -100,7 +108,8 @@ def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any
 
 
 def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
-    """Yield the newest reason that a node stored before it was reset (log code `last-words`)."""
+    """Yield lines that explain the node's most recent reset, from the reason that it saved beforehand (log
+    code `last-words`)."""
     rows, names = _events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
     if rows:
         yield from last_words(vm_words.called(names, node), rows[-1]["fields"])

@@ -32,7 +32,7 @@ Errors
     ClientError      The session has ended, for example because the daemon restarts. Connect, subscribe and bind again.
 
 Units
-    Timeouts are seconds, and None waits without a limit. A node is its id; arguments also take its name.
+    Timeouts are seconds, and None waits without a limit. Results identify nodes by id; arguments also accept node names.
 
 Source
     The services are those of libcman. Each method names its counterpart.

@@ -48,10 +48,11 @@ async def _connected(link: Link) -> Client:
 
 
 def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
-    """Return the coroutine method that runs a call to its end."""
+    """Wrap a generator from client/calls in a coroutine method that runs the generator to completion."""
 
     async def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        await asyncio.sleep(0)  # a loop over calls that never wait must not starve other tasks
+        # Always yield to the event loop, so that repeated calls that finish at once cannot starve other tasks.
+        await asyncio.sleep(0)
         steps = call(self._link, *args, **kwargs)
         try:
             while True:
@@ -72,7 +73,7 @@ class Client:
     def __init__(self, link: Link) -> None:
         self._link, self._loop = link, asyncio.get_running_loop()
         self._ready: asyncio.Future[None] | None = None
-        link.changed = self._wake  # one task may read the answer that another task waits for
+        link.changed = self._wake  # wake all waiting tasks, because one task may read the answer to another task's request
 
     async def _wait(self, end: float | None) -> None:
         if self._ready is None:
@@ -119,7 +120,7 @@ class Client:
     close = _awaited(calls.close)
 
     async def events(self, timeout: float | None = None, messages: bool = False) -> AsyncIterator[Event]:  # noqa: ASYNC109
-        """Yield the results of next_event(), until nothing has come for `timeout` seconds; by default for ever."""
+        """Yield the results of next_event() until no event arrives for `timeout` seconds. By default there is no timeout."""
         while (event := await self.next_event(timeout, messages)) is not None:
             yield event
 

@@ -1,4 +1,7 @@
-"""The calls of the library. Each is written once, as a generator (client/link), and becomes a method of both clients."""
+"""The API calls of the client library.
+
+Each call is written once, as a generator (client/link), and becomes a method of both the synchronous and the asyncio client.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from corolistener.client.records import Event, Info, Message, Node, QuorumDevice
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import LENGTH, MESSAGE_MOST, PORT_MOST, RING_S, FrameError, encode
 
-TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
+TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
@@ -20,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def describe(method: Callable[..., object], call: Callable[..., object]) -> None:
-    """Give a method the name, docstring and signature of its call, for help()."""
+    """Copy the name, docstring and signature of `call` to `method`, so that help() shows them."""
     call.__annotations__.pop("self", None)
     if (result := call.__annotations__["return"]).startswith("Steps["):
         call.__annotations__["return"] = result.removeprefix("Steps[").removesuffix("]")
@@ -34,7 +37,7 @@ def _ask(
     takes_s: float | None = 0,
     on_progress: Callable[[dict[str, Any]], None] | None = None,
 ) -> Steps[dict[str, Any]]:
-    """Send a request and return its answer. `takes_s`: how long the daemon may need besides the timeout; None for no limit."""
+    """Send a request and return the answer. `takes_s` extends the session's timeout by that many seconds; None disables it."""
     number = link.last_id = link.last_id + 1
     try:
         link.unsent += encode({"id": number, "verb": verb, "args": args})
@@ -71,7 +74,7 @@ def request(
     return _ask(self, verb, args or {}, 0, on_progress)
 
 
-# Questions
+# Queries about the cluster
 
 
 def status(self: Link) -> Steps[dict[str, Any]]:
@@ -120,7 +123,7 @@ def subscribe(self: Link, voter: bool = True) -> Steps[None]:
 def next_event(self: Link, timeout: float | None = None, messages: bool = False) -> Steps[Event | None]:
     """Return the next event, or None after `timeout` seconds. Subscribes as a voter, unless subscribe() was called.
 
-    With `messages`, a Message counts as an event, and both come in the order of their arrival.
+    If `messages` is True, port messages are returned too. Events and messages are then returned in order of arrival.
     """
     yield from subscribe(self)
     if not (yield from self.arrival(self.waiting if messages else lambda: self.events, timeout)):
@@ -129,9 +132,10 @@ def next_event(self: Link, timeout: float | None = None, messages: bool = False)
 
 
 def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | None = 0) -> Steps[int]:
-    """Call `callback` with each event and message that has arrived, and return their number. In libcman: cman_dispatch.
+    """Call `callback` with each event and message that has arrived, and return the count. In libcman: cman_dispatch.
 
-    Waits up to `timeout` seconds for the first; None for no limit. The callback may call every method. Does not subscribe.
+    Waits up to `timeout` seconds for the first event or message, or indefinitely if `timeout` is None. The callback may call
+    any method of the client. dispatch() does not subscribe to events.
     """
     yield from self.arrival(self.waiting, timeout)
     count, most = 0, self.waiting()
@@ -153,7 +157,7 @@ def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
 
 
 def bind(self: Link, port: int) -> Steps[None]:
-    """Listen on a port (1 to 255) until unbind() or the end of the session. Returns when the ring has announced it.
+    """Listen on a port (1 to 255) until unbind() or the end of the session. Returns once the port is announced on the ring.
 
     Refusals: address-in-use, disallowed, no-corosync, timeout (60 s). In libcman: cman_start_recv_data.
     """
@@ -171,7 +175,7 @@ def listeners(self: Link, port: int) -> Steps[list[int]]:
 
 
 def is_listening(self: Link, node: int | str, port: int) -> Steps[bool]:
-    """Return whether a program on this node (id or name) listens on this port. In libcman: cman_is_listening.
+    """Return whether a program on `node` (id or name) listens on `port`. In libcman: cman_is_listening.
 
     Refusals: no-such-node (for a name), no-corosync.
     """
@@ -179,11 +183,14 @@ def is_listening(self: Link, node: int | str, port: int) -> Steps[bool]:
 
 
 def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> Steps[None]:
-    """Send up to 65,536 bytes to the listeners on `port` of all members, this node included, or of one `node` (id or name).
+    """Send up to 65,536 bytes to the listeners on `port`: on all members including this node, or only on `node` (id or name).
 
-    All listeners get messages in the same order. The sender need not listen. A node without a listener drops the message.
-    Returns when the daemon's socket has the message, and waits while the ring is busy; flush() waits for the delivery.
-    Refusals: bad-request, no-such-node (for a name), and those of flush() for an earlier message. In libcman: cman_send_data.
+    All listeners get messages in the same order. The sender need not listen. A node without a listener drops the message. The
+    call returns once the message is written to the daemon's socket, which can take time if the ring is busy. Use flush() to
+    wait for delivery.
+
+    Refusals: bad-request, no-such-node (for a name), and any refusal of flush() if an earlier message was refused. In libcman:
+    cman_send_data.
     """
     if type(port) is not int or not 1 <= port <= PORT_MOST:
         raise RequestRefused("bad-request", f"port: expected a whole number from 1 to {PORT_MOST}, found {port!r}")
@@ -194,14 +201,15 @@ def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> S
     if self.refused:
         yield from flush(self)
     to = b"null" if node is None else b"%d" % (yield from _id(self, node))
-    body = b'{"send":%d,"node":%b,"data":"%b"}' % (port, to, binascii.b2a_base64(data, newline=False))  # faster than json
+    # The frame is formatted by hand, which is faster than the json module.
+    body = b'{"send":%d,"node":%b,"data":"%b"}' % (port, to, binascii.b2a_base64(data, newline=False))
     self.unsent += LENGTH.pack(len(body)) + body
     self.unflushed = True
     yield from self.require(lambda: not self.unsent, RING_S + self.timeout_s)
 
 
 def flush(self: Link) -> Steps[None]:
-    """Wait until the ring has delivered all messages of this session. That does not show that a program has read them.
+    """Wait until the ring has delivered all messages of this session. The receivers may not have read the messages yet.
 
     Refusals: disallowed, no-corosync, busy, not-permitted (admin session), timeout (60 s). After a refusal, each message since
     the last flush() may or may not have been delivered.
@@ -238,7 +246,7 @@ def barrier(self: Link, name: str, count: int | None = None, timeout: float | No
 
 
 def close(self: Link) -> Steps[None]:
-    """End the session, which unbinds its ports. It may be closed more than once.
+    """End the session, which unbinds its ports. Calling close() again is harmless.
 
     If messages were sent since the last flush(), this flushes first, and raises the errors of flush().
     """
@@ -253,7 +261,7 @@ def close(self: Link) -> Steps[None]:
 
 
 def register_quorum_device(self: Link, name: str, votes: int | None = None) -> Steps[None]:
-    """Admin: register this node's quorum device. All nodes must use the same name. It votes only after a poll.
+    """Admin: register this node's quorum device. All nodes must use the same name. The device votes only after a poll.
 
     corosync takes the votes from quorum.device.votes in corosync.conf; `votes` is checked against that.
     Refusals: not-configured, bad-request, address-in-use, no-corosync. In libcman: cman_register_quorum_device.
@@ -262,10 +270,12 @@ def register_quorum_device(self: Link, name: str, votes: int | None = None) -> S
 
 
 def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
-    """Admin: cast or withhold the device's votes. They expire after quorum.device.timeout ms (default 10,000).
+    """Admin: cast or withhold the quorum device's votes. The votes expire after quorum.device.timeout ms (default 10,000).
 
-    Returns False if the ring has changed since the last poll: then this poll was ignored. Decide again, and poll again. Never
-    vote on both sides of a split. Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
+    Returns False if the poll was ignored because the ring has changed since the last poll. In that case, decide again for the
+    new ring and repeat the poll. Never vote on both sides of a partition.
+
+    Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
     """
     return bool((yield from _ask(self, "quorum-device-poll", {"alive": alive}, RING_S))["counted"])
 
@@ -282,7 +292,7 @@ def quorum_device(self: Link) -> Steps[QuorumDevice | None]:
 
 
 def set_expected(self: Link, votes: int) -> Steps[int]:
-    """Admin: set the expected votes, like `corolistener expected`. Returns the version of corosync.conf that has them.
+    """Admin: set the expected votes, like `corolistener expected`. Returns the resulting version of corosync.conf.
 
     Refusals: bad-request, unsafe, disallowed, and the refusals of a change of corosync.conf. In libcman:
     cman_set_expected_votes.

@@ -1,7 +1,8 @@
-"""The socket of a session, and the data that has arrived on it. Nothing here blocks.
+"""The socket of a session, and the data received from it. Nothing in this module blocks.
 
-A call that must wait is a generator (`Steps`). It yields its deadline on time.monotonic(), or None for no deadline. Its driver
-continues it when the socket is ready or the deadline has come. client/session and client/aio are the two drivers.
+A call that must wait is a generator (`Steps`), which yields its deadline as a time.monotonic() value, or None for no deadline.
+A driver resumes the generator when the socket is ready or the deadline has passed. The two drivers are client/session and
+client/aio.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from corolistener.client.records import EVENTS, Event, Message, Slow
 from corolistener.errors import CorolistenerError
 from corolistener.wire.control.frames import Decoder, FrameError, encode
 
-TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
+TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
     from typing import Any, TypeVar
@@ -36,7 +37,8 @@ KEPT_MOST, KEPT_COST = 256 << 20, 400
 
 
 class ClientError(CorolistenerError):
-    """The daemon cannot be reached, or its answer is not valid. The session has ended. `why` is the reason, for people."""
+    """The session has ended, because the daemon is unreachable or sent an invalid answer. `why` is the human-readable
+    reason."""
 
     def __init__(self, why: str) -> None:
         self.why = why
@@ -67,7 +69,11 @@ class Link:
         self._signalled = False
 
     def connect(self, end: float) -> bool:
-        """Try to connect; False if the daemon's queue is full and the deadline `end` has not come. Raises ClientError."""
+        """Try to connect, and return True on success.
+
+        Returns False if the caller should retry: the daemon's listen backlog is full and the deadline `end` has not passed.
+        Raises ClientError for any other failure.
+        """
         try:
             self.socket.connect(self.path)
         except OSError as error:
@@ -78,7 +84,7 @@ class Link:
         return True
 
     def cancel(self, number: int) -> None:
-        """Ask the daemon to end a request without an answer."""
+        """Ask the daemon to cancel the request with the id `number`. A cancelled request gets no answer."""
         self.unsent += encode({"cancel": number})
         self._exchange()
 
@@ -104,7 +110,10 @@ class Link:
             raise self.fail(f"the daemon says nothing for {timeout_s:g} s")
 
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
-        """Like until(), but also wait for the rest of a partly received frame, because that frame made fileno() readable."""
+        """Like until(), but if the timeout expires in the middle of a frame, also wait for the rest of that frame.
+
+        The partial frame has made fileno() readable, so the caller expects an event.
+        """
         if not (yield from self.until(condition, timeout_s)) and self._decoder.held:
             begun = self._frames
             yield from self.until(lambda: self._frames > begun, self.timeout_s)
@@ -147,7 +156,7 @@ class Link:
     def _sort(self, frame: dict[str, Any]) -> None:
         self._frames += 1
         match frame.pop("event", None):
-            case None if frame.get("id") is None:  # the daemon could not read a request, or has no room
+            case None if frame.get("id") is None:  # the daemon could not parse a request, or has too many connections
                 self.fail(str(frame["error"]["text"]))
             case None:
                 self.answers.get(frame["id"], deque()).append(frame)
@@ -166,7 +175,7 @@ class Link:
             self.fail(f"{self.waiting()} events and messages wait: call receive(), events() or dispatch() more often")
 
     def waiting(self) -> int:
-        """Return the number of events and messages that wait for the program."""
+        """Return the number of queued events and messages that the program has not read yet."""
         return len(self.events) + len(self.messages)
 
     def take(self, queue: deque[tuple[int, Event]] | None = None) -> Event:

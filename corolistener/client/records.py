@@ -66,9 +66,9 @@ class Node(SimpleNamespace):
 class QuorumDevice(SimpleNamespace):
     """This node's quorum device, with `name` and `votes`.
 
-    alive            its last poll is recent
-    voting           its votes count
-    members          the ids of the nodes in the ring that its next poll is about
+    - `alive`: True if the device was polled recently.
+    - `voting`: True if the device's votes are being counted.
+    - `members`: the ids of the nodes in the ring to which the next poll applies.
     """
 
     name: str
@@ -118,7 +118,10 @@ class PortOpened(Event):
 
 
 class PortClosed(Event):
-    """Kind "PORTCLOSED": the listener on `port` of `node` has unbound it or ended, or that node was lost or is disallowed."""
+    """Kind "PORTCLOSED": `port` on `node` no longer has a listener.
+
+    The program has unbound the port or exited, or the node was lost or is disallowed.
+    """
 
     kind = "PORTCLOSED"
     node: int
@@ -126,9 +129,10 @@ class PortClosed(Event):
 
 
 class TryShutdown(Event):
-    """Kind "TRY_SHUTDOWN": this node wants to leave. A voter must call reply_shutdown() within `deadline_ms` milliseconds.
+    """Kind "TRY_SHUTDOWN": this node was asked to leave. A voter must call reply_shutdown() within `deadline_ms` milliseconds.
 
-    `forced`: it leaves whatever the answer is. `removed`: the cluster will expect fewer votes.
+    - `forced`: True if the node leaves regardless of the answers.
+    - `removed`: True if the cluster's expected votes will be lowered.
     """
 
     kind = "TRY_SHUTDOWN"
@@ -138,7 +142,7 @@ class TryShutdown(Event):
 
 
 class ShutdownCancelled(Event):
-    """Kind "SHUTDOWN_CANCELLED": this node stays, because of `reason`."""
+    """Kind "SHUTDOWN_CANCELLED": the shutdown of this node was cancelled. `reason` explains why."""
 
     kind = "SHUTDOWN_CANCELLED"
     reason: str
@@ -159,7 +163,10 @@ class Master(Event):
 
 
 class SendRefused(Event):
-    """Kind "SEND_REFUSED": the daemon has refused a message. The next send() or flush() raises `code` and `reason`."""
+    """Kind "SEND_REFUSED": the daemon has refused a message.
+
+    The next send() or flush() raises RequestRefused with this `code` and `reason`.
+    """
 
     kind = "SEND_REFUSED"
     code: str
@@ -167,7 +174,8 @@ class SendRefused(Event):
 
 
 class Slow(Event):
-    """Kind "SLOW": this program reads too slowly. Its backlog is half of the limit at which the daemon disconnects it."""
+    """Kind "SLOW": this program reads too slowly. Its backlog has reached half the limit at which the daemon ends the
+    session."""
 
     kind = "SLOW"
 

@@ -11,7 +11,7 @@ from corolistener.client.link import AGAIN_S, SILENCE_S, Link
 from corolistener.client.records import Event
 from corolistener.wire.control.frames import ADMIN, CLIENT, RUN_DIRECTORY
 
-TYPE_CHECKING = False  # importing typing takes longer than asking the daemon
+TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import Concatenate, ParamSpec, Self
@@ -27,24 +27,28 @@ POLL_MOST_S = 86_400
 def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
     """Return a session on the client socket, for root and `[control] group`. Raises ClientError. In libcman: cman_init.
 
-    `run_dir` is `[paths] run` of the daemon. `timeout_s`: seconds that the daemon may take for an answer. `name` identifies a
-    voter or listener to operators; by default it is the name of the program.
+    - `run_dir`: the daemon's run directory (`[paths] run`).
+    - `timeout_s`: the timeout in seconds for an answer from the daemon.
+    - `name`: the name that operators see for this voter or listener. The default is the program's name.
     """
     return Client(f"{run_dir}/{CLIENT}", timeout_s, name)
 
 
 def connect_to_read(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
-    """Return a session for reading. Root gets the admin socket, where other users cannot delay it. Raises ClientError."""
+    """Return a session for read-only requests. Raises ClientError.
+
+    Root connects to the admin socket, so that other users cannot delay root's requests.
+    """
     return (connect_admin if os.geteuid() == 0 else connect)(run_dir, timeout_s)
 
 
 def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
-    """Return a session on the admin socket, for root. It has no events and no ports. Raises ClientError."""
+    """Return a session on the admin socket, for root. Admin sessions do not support events or ports. Raises ClientError."""
     return Client(f"{run_dir}/{ADMIN}", timeout_s)
 
 
 def _blocking(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], T]:
-    """Return the method that runs a call to its end."""
+    """Wrap a generator from client/calls in a blocking method that runs the generator to completion."""
 
     def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         link = self._link
@@ -65,10 +69,11 @@ def _blocking(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concat
 
 
 class Client:
-    """A session, and a context manager. Only one thread may use it at a time.
+    """A session with the daemon, usable as a context manager. Only one thread may use a session at a time.
 
-    Every method may raise ClientError, which ends the session. "Refusals" are codes of RequestRefused, after which the session
-    continues. Besides these, a wrong argument gives bad-request, and the wrong socket not-permitted.
+    Every method can raise ClientError, which ends the session. The "Refusals" that a method lists are codes of RequestRefused,
+    which leaves the session usable. In addition, any request can be refused with bad-request for an invalid argument, or with
+    not-permitted if the session uses the wrong socket.
     """
 
     def __init__(self, path: str, timeout_s: float = SILENCE_S, name: str | None = None) -> None:
@@ -109,7 +114,7 @@ class Client:
     close = _blocking(calls.close)
 
     def events(self, timeout: float | None = None, messages: bool = False) -> Iterator[Event]:
-        """Return an iterator over next_event(). It ends when nothing has come for `timeout` seconds; by default never.
+        """Return an iterator over next_event(). If `timeout` is set, iteration stops after that many seconds without an event.
 
         Subscribes as a voter, unless subscribe() was called. The body of the loop may call every method.
         """
@@ -117,10 +122,10 @@ class Client:
         return iter(lambda: self.next_event(timeout, messages), None)
 
     def fileno(self) -> int:
-        """Return a descriptor for select, poll or epoll. It is the same until close(). In libcman: cman_get_fd.
+        """Return a file descriptor for select, poll or epoll, which stays the same until close(). In libcman: cman_get_fd.
 
-        It is readable exactly when dispatch() has an event, a message or a ClientError, even if another call has already read
-        that from the socket. Do not read it or close it.
+        The descriptor is readable exactly when dispatch() would deliver an event or a message, or raise ClientError. This
+        includes data that another call has already read from the socket. Do not read from the descriptor or close it.
         """
         return self._link.fileno()
 

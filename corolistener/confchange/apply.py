@@ -1,7 +1,7 @@
-"""corosync.conf in the lane `config`: reads the facts that the core needs, and carries out the core's actions on the file.
+"""Performs the core's actions on corosync.conf (the `config` lane), and reads the facts that the core needs from the file.
 
-Only PrepareConfig interprets a change; the other actions move bytes that the members agreed on. A Store knows where the files
-are: the daemon uses a directory, the simulator uses memory.
+Only PrepareConfig interprets a change; the other actions just copy bytes that the members agreed on. Files are accessed through
+a Store, which is a directory in the daemon and in memory in the simulator.
 """
 
 import hashlib
@@ -47,7 +47,8 @@ ConfigAction = ReadConfig | PrepareConfig | InstallConfig | WithdrawConfig | Rel
 Remarks = tuple[tuple[str, str], ...]
 PUSHED = "pushed file"
 STEP_MOST = 1000
-"""How much higher than the current version a pushed version may be. Versions only rise, so skipped numbers are lost."""
+"""Maximum increase of config_version in one push. The limit exists because versions never decrease, so skipped numbers can
+never be used."""
 FIRST_ID = 2
 """The lowest id that is assigned automatically to a new node. Id 1 is skipped because the corosync.conf that distributions
 install uses it, and corosync already runs with that file on most new machines."""
@@ -55,33 +56,37 @@ HOST_NAME = re.compile(r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(
 
 
 class Store(Protocol):
-    """One corosync.conf and its kept versions. Methods raise ConfigError for invalid files, EffectError for system errors."""
+    """Storage for corosync.conf and its saved versions. Raises ConfigError for invalid files, EffectError for system errors."""
 
     @property
     def path(self) -> Path:
-        """The name of the file in messages."""
+        """The path of corosync.conf, as shown in error messages."""
         ...
 
     def load(self) -> tuple[Cluster, bytes]:
-        """The file's facts and bytes."""
+        """Return the parsed facts and the raw bytes of corosync.conf."""
         ...
 
     def kept(self, version: int) -> bytes:
-        """The kept file of this version."""
+        """Return the saved copy of corosync.conf with this version."""
         ...
 
     def install(self, config: ConfigId, text: bytes, me: NodeId) -> Remarks:
-        """Put `text` in place and keep the old file."""
+        """Replace corosync.conf with `text`, and save a copy of the old file."""
         ...
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> Remarks:
-        """Restore the kept file `previous` in place of `config`."""
+        """Replace the version `config` of corosync.conf with the saved version `previous`."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A changed file that is not finished. `label`: its name in messages. `version`: the config_version that it will get."""
+    """A changed corosync.conf whose new version number is not written into the text yet.
+
+    - `label`: the name of the file in error messages.
+    - `version`: the config_version that the file will get.
+    """
 
     text: bytes
     label: str
@@ -89,9 +94,10 @@ class Draft:
 
 
 def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
-    """Carry out an action; for a reload, only check that the file is the expected one. Raises ConfigError and EffectError.
+    """Perform an action on corosync.conf. For ReloadConfig, only check that the expected version is on disk.
 
-    If the result is DONE, `cluster` describes the file that is in place now (after PrepareConfig: the prepared text).
+    If the result is DONE, `Outcome.cluster` describes the file that is now installed, or the prepared text in the case of
+    PrepareConfig. Raises ConfigError or EffectError.
     """
     match action:
         case ReadConfig() | ReloadConfig():
@@ -113,7 +119,7 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
 
 def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     base, text = store.load()
-    edited = PushText(text)  # an operator has edited this file, and now pushes it
+    edited = PushText(text)  # the change that is requested if an operator edits the local file in place and then pushes it
     if base.id != action.base and action.change != edited:
         return Outcome(Result.FAILED, why=_differs(store, me, base, action.base))
     draft = _drafted(store, action, base, text)
@@ -128,7 +134,10 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
 
 
 def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
-    """Return the file in force, or None if this node does not have it. `text`: the file on the disk, which may be edited."""
+    """Return the text of the corosync.conf that is in effect, or None if this node has no copy.
+
+    `text` is the current file on disk, which may have been edited by hand.
+    """
     try:
         found = text if config_id(text) == base else store.kept(base.version)
         return found if config_id(found) == base else None
@@ -156,7 +165,7 @@ def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) ->
 
 
 def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: NodeId) -> None:
-    """Check that the cluster may continue with `new`. Raises ConfigError."""
+    """Check that `new` is a valid replacement for the corosync.conf `old` in the running cluster. Raises ConfigError."""
     _check_length(new, label)
     document = parse(new, label)
     listed, lists = {node.nodeid for node in read_facts(document).nodes}, document.sections("nodelist")
@@ -164,7 +173,8 @@ def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: No
         if member not in listed:
             why = f"node {member} is running and not in this nodelist: put it back, or stop its corosync first"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
-    # If an edited file already has its new version, `new` equals `old`, so the two are not compared.
+    # `new` equals `old` if an operator has edited the file in place and already raised its version. In that case, validate
+    # `new` alone.
     validate_successor(None if new == old else old, new, me, label)
 
 
@@ -174,8 +184,10 @@ def _check_length(text: bytes, label: str) -> None:
 
 
 def _pushed_version(text: bytes, present: int) -> int:
-    """Return the version of a pushed file. `present`: the version in force. Raises ConfigError if others have changed the
-    file in the meantime."""
+    """Return the config_version of a pushed file. `present` is the version that is in effect.
+
+    Raises ConfigError if the pushed version is too far ahead, or is stale because the cluster's file has changed meanwhile.
+    """
     _check_length(text, PUSHED)
     document = parse(text, PUSHED)
     version = read_facts(document).config_version
@@ -285,5 +297,5 @@ def _entry(node: NodeFacts) -> NodeEntry:
 
 
 def _shown(text: str) -> str:
-    """Return text that can be sent and printed, whatever 8-bit bytes the file contains."""
+    """Return `text` with invalid UTF-8 bytes from corosync.conf replaced, so that the text can be sent and printed."""
     return encoded(text).decode("utf-8", "replace")

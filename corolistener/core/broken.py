@@ -1,8 +1,12 @@
-"""The mode of a node after an invariant violation (safety.md, rule 10): it only keeps its VMs suspended.
+"""The mode of a node after an invariant violation (safety.md, rule 10): the node only keeps its VMs suspended.
 
-It feeds the watchdog while all VMs are confirmed suspended. It reads no messages of members, so the message that broke the core
-cannot break this mode: if such a message reaches every node, all VMs are suspended and no node is reset. It only tracks which
-other daemons are in the group, because a broken daemon leaves the group."""
+A broken node feeds the watchdog while all VMs are confirmed suspended. It ignores all messages from members, so the message
+that broke the core cannot break this mode too. If such a message reaches every node, all VMs are suspended and no node is
+reset.
+
+A broken daemon leaves the group, so the daemons that remain in the group are not broken. This mode tracks those daemons,
+because they may start this node's VMs elsewhere.
+"""
 
 from dataclasses import dataclass, field, replace
 
@@ -32,8 +36,11 @@ RELEASE_AGAIN_MS = 2000
 
 @dataclass(slots=True)
 class Held:
-    """One instance. `sure`: this mode suspended it, and no report since then shows it running. `seen_running`: a report showed
-    it running after the suspension in flight began."""
+    """A VM instance that a broken node keeps suspended.
+
+    - `sure`: True if the broken node has suspended the instance, and no later report of the hypervisor shows it running.
+    - `seen_running`: True if the hypervisor reported the instance as running after the latest suspend action began.
+    """
 
     uuid: str = ""
     sure: bool = False
@@ -45,12 +52,14 @@ class Held:
 
 @dataclass(slots=True)
 class Broken:
-    """The state and the remaining work of a broken node. `hypervisor`: the node can have VMs. `known`: the hypervisor answers
-    and has listed them.
+    """The state and the remaining work of a broken node.
 
-    `worthless_ms`: when a quorum of other daemons has been in the group for this time without a gap, they may have started the
-    VMs that are suspended here (None: never). Then the memory here is outdated, and the VMs of the ledger (`placed`, with
-    UUIDs) are destroyed here, because they hold the locks of their images.
+    - `hypervisor`: True if the node can have VMs.
+    - `known`: True if the hypervisor answers and has listed its instances.
+    - `placed`: the UUID of each VM in the ledger.
+    - `worthless_ms`: how long a quorum of other daemons must be in the group, without a gap, before those daemons may start the
+      VMs that are suspended here; None if they never may. After that time the suspended memory counts as outdated. This node
+      then destroys its instances of the VMs in `placed`, to release their image locks.
     """
 
     out: Out
@@ -73,7 +82,7 @@ class Broken:
     releasing: dict[Ticket, Release] = field(default_factory=dict)
     """The actions in flight that release the master's duties."""
     again: list[Release] = field(default_factory=list)
-    """The failed releases. They are retried at `again_at`, because the other nodes rely on the end of the service here."""
+    """The failed releases. They are retried at `again_at`, because other nodes rely on the service stopping here."""
     again_at: Instant = Instant(0)
     deadline: Instant | None = None
 
@@ -137,8 +146,11 @@ class Broken:
             self._changed(each.vm.name, each)
 
     def _changed(self, name: VmName, observed: ObservedInstance | None) -> None:
-        """Record a changed instance. A new one is suspended once, whatever its state is: its memory may still be arriving, and
-        it would then start to run by itself."""
+        """Record a changed instance.
+
+        A new instance is suspended once, even if it is already reported as suspended. It may be an incoming migration, which
+        would start to run by itself when all its memory has arrived.
+        """
         if observed is None or self._foreign(observed):
             self.held.pop(name, None)
             return
@@ -147,8 +159,13 @@ class Broken:
             each.sure, each.seen_running, each.retry_at = False, True, Instant(0)
 
     def _foreign(self, observed: ObservedInstance) -> bool:
-        """Return whether this node must not touch the instance. That is the case if it has no label (core/vms/rogues), the
-        ledger does not know its VM, and it is unmanaged or has the name of another VM in the ledger."""
+        """Return whether the instance is foreign, so that this node must not touch it (core/vms/rogues).
+
+        An instance is foreign if all of the following are true:
+        - It has no generation label.
+        - Its VM is not in the ledger.
+        - It is unmanaged, or has the same name as a different VM in the ledger.
+        """
         vm, ours = observed.vm, self.placed.get(observed.vm.name)
         known = (ours is not None and vm.is_same(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
         return not known and not observed.generation and (ours is not None or bool(observed.unmanaged))

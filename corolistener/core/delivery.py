@@ -160,7 +160,7 @@ def _of_configuration(
 
 
 def _of_master(s: State, message: Offer | Withdrawn | Verdict, now: Instant) -> None:
-    """Handle messages that only the master may send. The caller ignores them if the sender is not master any more."""
+    """Handle messages that only the master may send. The caller has checked that the sender is still the master."""
     match message:
         case Offer():
             change_requests.offered(s, message)

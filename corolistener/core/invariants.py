@@ -78,9 +78,10 @@ def _versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
 
 
 def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | None:
-    """A VM starts or resumes only with a lease, by a committed placement on this node, and without a panic.
+    """Check that a VM starts or resumes only if this node has a lease, the VM has a committed placement on this node, and the
+    cluster is not in panic.
 
-    An unmanaged VM needs no placement: this node resumes it if this node suspended it (`rogues.amends`).
+    An unmanaged VM needs no placement: this node may resume such a VM to undo its own suspension (`rogues.amends`).
     """
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):

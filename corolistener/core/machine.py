@@ -70,7 +70,8 @@ class Core(Questions):
         self.state = State.of(config)
         self.broken: Broken | None = None
         self.turns = 0
-        """Number of steps that did more than heartbeats. Other steps change only leases and when each member was last heard."""
+        """The number of steps that did more than handle heartbeats. A step that is not counted changes only the lease and the
+        times at which members were last heard."""
 
     def step(self, event: Event, now: Instant) -> list[Action]:
         """Handle one event at the node's own time `now` (ms) and return the next actions. Raises no errors of its own."""
@@ -105,7 +106,7 @@ class Core(Questions):
         watchdog.feed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
-        """After a pause of this process, restart the timeouts of the other members: this process could not hear them."""
+        """If this process was stalled, restart the timeouts of the other members: their messages could not be received."""
         s = self.state
         if s.pace.last_step and now - s.pace.last_step > STALL_HEARTBEATS * s.config.timing.heartbeat_ms:
             s.group.restart_clocks(now)
@@ -216,9 +217,10 @@ class Core(Questions):
         coordinator.configured(s, config.cluster)
 
     def surrender(self) -> list[Action]:
-        """After an invariant violation, release everything and decide nothing more (safety.md, rule 10). Returns the actions.
+        """After an invariant violation, stop making decisions and return the actions that release everything.
 
-        From now on the node only keeps its VMs suspended (core/broken). First it suspends all of them, whatever their state.
+        The node suspends all its VMs, whatever state was last reported for them. From then on it only keeps them suspended
+        (core/broken; safety.md, rule 10).
         """
         s = self.state
         least, disarmed = reconciler.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming
@@ -229,7 +231,8 @@ class Core(Questions):
         drop = DropAddress(s.out.ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None
         releases: list[Release] = [drop] if drop is not None else []
         releases += [ReleaseLock(s.out.ticket(), lock, Reason.BROKEN) for lock in Lock]
-        # Kill at once: a broken node enforces no stop timeout, and the other nodes rely on the end of the service.
+        # Kill the service instead of stopping it gracefully: a broken node enforces no stop timeout, and the other nodes rely
+        # on the service ending in time.
         releases.append(KillService(s.out.ticket(), Reason.BROKEN))
         for action in releases:
             s.out.do(action)
@@ -252,7 +255,10 @@ class Core(Questions):
         return self.broken.proceed(s.pace.last_step)
 
     def next_deadline(self) -> Instant | None:
-        """Return when to call `step(TimePassed())` at the latest; None: never. This may be too early, but never too late."""
+        """Return the time by which `step(TimePassed())` must be called, or None if no call is needed.
+
+        The time can be earlier than necessary, but is never too late.
+        """
         return self.state.pace.deadline if self.broken is None else self.broken.deadline
 
     @property

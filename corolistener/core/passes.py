@@ -33,15 +33,21 @@ def electing(event: Event) -> bool:
 
 
 def ends_there(action: Action) -> bool:
-    """Return whether this action needs no second pass: its results arrive as new events."""
+    """Return whether no second pass is needed after this action, because any result of the action arrives as a new event."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory)
     return isinstance(action, Record | FeedWatchdog)
 
 
 def quiet(s: State, event: Event) -> bool:
-    """Return whether the event needs no full pass. Nearly all events are quiet: time, heartbeats, a fed watchdog, a stored
-    definition, VM reports that only the master uses, and rows that a pass handles after the current ledger write."""
+    """Return whether the event is quiet, which means that it needs no full pass.
+
+    Nearly all events are quiet:
+    - timer ticks and heartbeats;
+    - the completion of a watchdog feed, or of storing a definition;
+    - inventories, unless this node is the acting master;
+    - new placements that arrive during a ledger write, because a full pass follows that write anyway.
+    """
     match event:
         case TimePassed() | Speaking() | Delivered(message=Heartbeat()):
             return True
@@ -61,13 +67,15 @@ def quiet(s: State, event: Event) -> bool:
 
 
 def _awaits_start_order(s: State) -> bool:
-    """Return whether a VM waits here, possibly for VMs on other nodes that start before it."""
+    """Return whether a VM on this node is waiting, and may depend on VMs of other nodes with an earlier start order."""
     return bool(s.instances.waiting) and s.replica.ledger.ordered
 
 
 def looked_at(s: State) -> tuple[int, ...]:
-    """Return the values that a quiet event may change and a pass reads: how far the ledger is committed, if that matters here,
-    and the change counters of the VMs here."""
+    """Return the inputs of a pass that even a quiet event can change. If they change, a full pass is needed.
+
+    The inputs are the committed ledger index, as far as it affects this node, and the change counters of this node's VMs.
+    """
     upto, claims = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     mattering = (
         upto if s.role.acting or claims or s.requests.uncommitted or _awaits_start_order(s) else min(upto, s.instances.upto)
@@ -76,7 +84,7 @@ def looked_at(s: State) -> tuple[int, ...]:
 
 
 def at_rest(s: State, now: Instant) -> bool:
-    """Return whether heartbeat and watchdog are enough: the lease runs, nothing is due, and the last pass left no work."""
+    """Return whether a full pass can be skipped: this node has a lease, nothing is due, and the last pass left no work."""
     if not s.pace.silent or s.out.hello or s.pace.due is None or now >= s.pace.due or s.lease.ends is None:
         return False
     return s.quorate and not s.group.open and s.role.farewell_at is None

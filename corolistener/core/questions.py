@@ -47,7 +47,7 @@ class Questions:
 
     @property
     def holds_nothing(self) -> bool:
-        """Whether this node has surely released all duties of a master."""
+        """Whether it is certain that this node has released all duties of a master."""
         return self.state.duties.nothing_held
 
     def status(self, now: Instant) -> Status:
@@ -55,12 +55,15 @@ class Questions:
         return status_of(self.state, now)
 
     def objection(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
-        """Return why this VM must not start on this node now, for any requester; '' if it may. `uuid`: '' if unknown.
-        `sharing`: the VMs that share a disk with it."""
+        """Return why this VM must not start on this node now, whoever starts it; '' if the start is allowed.
+
+        - `uuid`: the UUID of the VM; '' if unknown.
+        - `sharing`: the VMs that share a disk with this VM.
+        """
         return start_check.objection(self.state, name, now, uuid, sharing)
 
     def outlook(self, now: Instant, before: Outlook) -> Outlook:
-        """Return the state that programs see. `before`: the last answer."""
+        """Return the cluster state as client programs see it. `before` is the result of the previous call."""
         return outlook_of(self.state, now, before)
 
     def roster(self) -> Roster:
@@ -72,7 +75,7 @@ class Questions:
         return files_of(self.state)
 
     def awaited(self) -> tuple[NodeId, ...]:
-        """Return the nodes whose fence agents wait, because the nodes may be booting."""
+        """Return the nodes whose fencing is postponed because they may still be booting."""
         return tuple(self.state.fencing.awaited)
 
     def placements(self) -> tuple[Version, Mapping[VmName, Placed]]:
@@ -108,9 +111,12 @@ class Questions:
         return forecast_of(self.state, nodes, drained)
 
     def contradiction(self, order: PolicyOrder) -> str:
-        """Return why no placement can satisfy this policy; '' if one can."""
+        """Return why no placement can satisfy this policy; '' if the policy can be satisfied."""
         return contradictions.objection(self.state, order)
 
     def vms_in_the_way(self, drain: bool) -> list[VmName]:
-        """Return the VMs that make this node vote against its shutdown. `drain`: there is time to move them off."""
+        """Return the VMs because of which this node objects to being shut down.
+
+        `drain` is True if there is time to move VMs to other nodes.
+        """
         return vms_in_the_way(self.state, drain)

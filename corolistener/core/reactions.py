@@ -1,7 +1,10 @@
-"""Table of the facts that membership reports, and the functions that react to each fact, in this order.
+"""Maps each fact that the membership package reports to the functions that react to it, in the order in which they run.
 
-Membership does not know these functions. The order matters in few places: fencing comes before mastership, because how long
-another node may hold something depends on when it was last seen; and the ledger is closed before another package reads it."""
+The membership package does not import these functions. Their order matters in only a few places:
+- Fencing runs before mastership. Fencing records when a lost node was last seen, and mastership needs that time to compute how
+  long the node may still hold its duties.
+- Replication closes the ledger before any other package reads the ledger.
+"""
 
 from collections.abc import Callable
 from typing import Any

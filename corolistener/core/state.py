@@ -14,8 +14,11 @@ from corolistener.core.status.scope import StatusScope
 
 @dataclass(slots=True, kw_only=True)
 class State(StatusScope):
-    """All data of one core. `in_force`, `changes`, `elected`, and the ledger in `replica` are equal on all members of a view,
-    because delivered messages change them."""
+    """All data of one core.
+
+    `in_force`, `changes`, `elected`, and the ledger in `replica` are equal on all members of a view. They are changed by
+    delivered messages, and all members receive the same messages in the same order.
+    """
 
     @classmethod
     def of(cls, config: Config) -> "State":

@@ -28,8 +28,8 @@ def _departure(s: State, now: Instant) -> Deadlines:
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
-    """Maintain the view and the lease. This step runs before all steps that need the lease, so the heartbeat is also sent
-    before their long messages (safety.md, rule 5)."""
+    """Maintain the view and the lease. This step runs before all steps that need the lease. As a result, the heartbeat is also
+    sent before any long message of those steps (safety.md, rule 5)."""
     if not s.group.joined:
         return ()
     if s.role.farewell_at is None:
@@ -77,8 +77,11 @@ def _ledger(s: State, now: Instant) -> Deadlines:
 
 
 def _vms(s: State, now: Instant) -> Deadlines:
-    """Reconcile the VMs, then feed the watchdog and send the inventory. The operations come first, because an operation in
-    flight may make a VM run."""
+    """Reconcile the VMs, then feed the watchdog and send the inventory.
+
+    Reconciling comes first because it can begin an operation that makes a VM run. The watchdog decision and the inventory must
+    take that operation into account.
+    """
     reconciler.reconcile(s, now)
     watchdog.feed(s, now)
     reconciler.say(s, now)

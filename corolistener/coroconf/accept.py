@@ -1,13 +1,14 @@
-"""Finds values that the parser of corosync 3.1.7 refuses. Such a file is well formed, but corosync does not start with it.
+"""Finds values that the parser of corosync 3.1.7 rejects. A file with such a value is well formed, but corosync does not start.
 
-corosync determines the type of a key from its name and its section (exec/coroparse.c). A section that corosync knows has rules
-of its own. They also apply to nested sections, except to known ones. If a key is written with dots outside its section,
-corosync stores any value as text, and the key has no effect: see `misplaced`.
+corosync determines the type of a key from the key's name and section (exec/coroparse.c). Each standard section has its own
+rules. A nested section without rules of its own inherits the rules of its parent. If a key is written as a dotted path outside
+its section, corosync stores any value as text, and the key has no effect: see `misplaced`.
 
-Some of these values even crash corosync: if config_version is not a number, corosync 3.1.7 fails an assertion and aborts, even
-if it already runs. Such a file must never be distributed.
+Some invalid values even crash corosync: if config_version is not a number, corosync 3.1.7 fails an assertion and aborts, even
+during a reload. Such a file must never be distributed.
 
-Whether the user of `uidgid.uid` and the group of `uidgid.gid` exist is not checked, because that depends on the machine.
+This module does not check that the user in `uidgid.uid` and the group in `uidgid.gid` exist, because that depends on the
+machine.
 """
 
 import re
@@ -18,7 +19,7 @@ from corolistener.coroconf.lines import remark
 from corolistener.coroconf.tree import KEY_CHARACTERS, Document, Entry, Section, encoded
 
 Check = Callable[[str], str]
-"""Takes a value, and returns a description of the expected value, or "" if the value is valid."""
+"""A function that validates a value. It returns "" for a valid value, else a description of what was expected."""
 
 WHOLE = re.compile(r"[ \t\n\v\f\r]*([+-]?[0-9]+)", re.ASCII)
 """Matches a number as strtoll and strtoull read it. Nothing may follow it."""
@@ -26,7 +27,7 @@ WHOLE = re.compile(r"[ \t\n\v\f\r]*([+-]?[0-9]+)", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A value with which corosync does not start. `line` is the line number that corosync reports as well."""
+    """A value that prevents corosync from starting. `line` is the same line number as in corosync's own error message."""
 
     line: int
     why: str
@@ -114,22 +115,25 @@ ANYWHERE_INSIDE: dict[str, dict[str, Check]] = {
     "resources": {"watchdog_timeout": U32},
     **{name: {"poll_period": unsigned64} for name in RULES if name.startswith("resources.")},
 }
-"""Keys that are checked by their own name, without a path. This applies also in nested sections without rules."""
+"""For each section, the keys that corosync matches by name alone instead of by full path. These keys are therefore also checked
+in nested sections that have no rules of their own."""
 
 ONLY = {"uidgid": ("uid", "gid"), "totem.interface.member": ("memberaddr",)}
-"""Sections in which only these keys are allowed."""
+"""The sections that reject unknown keys, each with the keys that it allows."""
 
 NAMED_BY = {"logging.logger_subsys": "subsys", "logging.logging_daemon": "name"}
-"""Maps sections to the key under whose value corosync stores them. A section nested in them causes a double free."""
+"""The sections that need a name, each with the key that provides the name. corosync stores the section under that name. A
+subsection inside such a section causes a double free in corosync."""
 
 
 def refusals(document: Document) -> list[Refusal]:
-    """The values that corosync's parser would refuse, in the order in which it would find them."""
+    """Return the values that corosync's parser would reject, in parsing order."""
     return list(_inside(document.root, ""))
 
 
 def misplaced(document: Document) -> list[Entry]:
-    """Entries that have the full name of a known key but are outside its section. corosync ignores them."""
+    """Return the entries that set a known key by its dotted path from outside the key's section. corosync
+    ignores such entries."""
     return [entry for section, rules in _sections(document.root, "") for entry in section.entries if _stray(entry, rules)]
 
 

@@ -1,4 +1,4 @@
-"""Ring addresses as people write them: their family, whether two mean the same, and which ones no node can have."""
+"""Parses ring addresses: determines the address family, normalizes the notation, and detects addresses unusable for a node."""
 
 import re
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address

@@ -1,6 +1,7 @@
 """Converts cman's cluster.conf to a corosync.conf and to settings. Sources: cluster.conf(5), cman(5), fenced(8).
 
-Each step removes the attributes that it has converted from the tree. The rest is reported, so nothing is dropped silently.
+Each conversion step removes the attributes that it handles from the XML tree. Anything left in the tree is reported to the
+user, so nothing is dropped silently.
 """
 
 import itertools
@@ -20,14 +21,15 @@ from corolistener.coroconf.validate_words import KNOWN
 from corolistener.errors import ConfigError
 
 OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "netmtu", "tags", "to_file"))
-"""Keys that corosync 3 accepts, but whose old values have another meaning or no effect there."""
+"""Keys that are not converted: corosync 3 accepts them, but ignores their cman values or interprets those
+values differently."""
 SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
 """The log subsystems of OpenAIS that corosync 3 still has."""
 POWERLESS = frozenset(
     f"fence_{name}"
     for name in ("manual", "ack_manual", "pcmk", "kdump", "scsi", "mpath", "gnbd", "brocade", "mcdata", "vixel", "sanbox2")
 ) | {"fence_cisco_mds", "fence_ifmib"}
-"""Agents that do not switch a machine off. Their success does not prove that its VMs have ended."""
+"""Fence agents that do not power a node off. Success of such an agent does not prove that the node's VMs have stopped."""
 ADVICE = {
     "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
     "rm": "there is no rgmanager: see [vms], [cloud] and [service] in corolistener.toml(5)",
@@ -38,12 +40,12 @@ ADVICE = {
     "transport": "corosync 3 uses knet, which is unicast",
     "clean_start": "a node that may run VMs always needs a proof",
 }
-"""Advice for the administrator about each element or attribute that has no counterpart."""
+"""Advice for the administrator about the elements and attributes of cluster.conf that cannot be converted."""
 DURATIONS = (
     ("cman", "shutdown_timeout", "control", "shutdown_timeout_ms", 1, 3_600_000),
     ("fence_daemon", "post_join_delay", "fencing", "start_grace_s", 0, 3600),
 )
-"""Element and attribute of cluster.conf, table and key of the settings, and the range of that key."""
+"""The durations to convert. Each row is (cluster.conf element, attribute, settings table, settings key, minimum, maximum)."""
 FOR_EVER = "-1"
 
 Values = dict[str, str]
@@ -93,7 +95,8 @@ class _Work:
 
 
 def convert(text: bytes, path: str) -> Converted:
-    """Convert the content of a cluster.conf. Raises ConfigError if it is not one, or if corosync would refuse the result."""
+    """Convert the content of a cluster.conf. Raises ConfigError if the content is invalid, or corosync
+    would reject the result."""
     try:
         root = fromstring(text)
     except ParseError as error:
@@ -119,13 +122,13 @@ def convert(text: bytes, path: str) -> Converted:
     work.all("clusternodes")
     work.all("fencedevices")
     for device in work.all("fencedevices/fencedevice"):
-        device.attrib.clear()  # cleared only now, because several nodes may use one device
+        device.attrib.clear()  # a fence device is marked as converted only at the end, because several nodes may share it
     notes = dict.fromkeys([*work.notes, *_remaining(work, root)])
     return Converted(decoded(work.document.to_bytes()), settings, list(notes))
 
 
 def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
-    """Return the id of each node. Nodes without one get the lowest free ids, as from `ccs_tool addnodeids`."""
+    """Return the id of each node. Nodes without an id get the lowest free ids, as `ccs_tool addnodeids` would assign them."""
     ids = {node: work.number(node.attrib, "nodeid") for node in nodes}
     free = (str(number) for number in itertools.count(1) if str(number) not in ids.values())
     for node in nodes:
@@ -206,7 +209,7 @@ def _logging(work: _Work) -> None:
         else:
             subsystems.append({"subsys": name} | _known(each.attrib, "logging.logger_subsys"))
     if top.get("to_logfile") == "yes":
-        top.setdefault("logfile", "/var/log/corosync/corosync.log")  # cman had a default, corosync does not
+        top.setdefault("logfile", "/var/log/corosync/corosync.log")  # cman had a default log file, but corosync does not
     work.add("logging", top)
     for values in subsystems:
         work.add("logging.logger_subsys", values)
@@ -224,7 +227,10 @@ def _settings(work: _Work) -> Iterator[str]:
 
 
 def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
-    """Yield one table for each fence method of a node. Like methods, tables are tried in order until one succeeds."""
+    """Yield one `[[fencing.agent]]` TOML table for each fence method of a node.
+
+    The daemon tries these agents in order until one succeeds, just as cman tried the methods.
+    """
     work.all("fence", node)
     for method in work.all("fence/method", node):
         which = f"fence method {method.attrib.pop('name', '')!r} of node {number} is left out"
@@ -248,7 +254,8 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
 
 
 def _call(work: _Work, device: Element) -> Values:
-    """Return the options that fenced passed to the agent: the attributes of the <fencedevice> and of the node's <device>."""
+    """Return the agent options that cman's fence daemon used: the attributes of the <fencedevice> and of
+    the node's <device>."""
     name = device.get("name")
     shared = next((each for each in work.root.findall("fencedevices/fencedevice") if each.get("name") == name), None)
     if shared is None or not shared.get("agent"):

@@ -12,7 +12,7 @@ from corolistener.coroconf.tree import Document, Entry, Section, encoded, parse
 from corolistener.errors import ConfigError
 
 Edit = tuple[int, int, Sequence[Line]]
-"""(start, end, new lines): replaces the lines from `start` to before `end`, counted from 0."""
+"""One edit as (start, end, new lines). The new lines replace the slice `lines[start:end]` of the document."""
 Pairs = Iterable[tuple[str, str]]
 """Keys and values of a new section, in file order."""
 
@@ -74,12 +74,15 @@ def add_section(document: Document, parent: Section, name: str, entries: Pairs) 
 
 
 def _changed(document: Document, start: int, end: int, new: Sequence[Line], what: str) -> Document:
-    """Replace the lines start..end (0-based, end excluded) by `new`. Parses the result and compares it with the edit."""
+    """Replace `document.lines[start:end]` with `new`. The result is parsed again to verify that it reads back as intended."""
     return _edited(document, [(start, end, new)], what)
 
 
 def _edited(document: Document, edits: Sequence[Edit], what: str) -> Document:
-    """Apply all edits, which must be in file order and must not overlap. Parses the result and compares it with the edits."""
+    """Apply the edits, which must be in file order and must not overlap.
+
+    The result is parsed again to verify that it reads back as intended.
+    """
     wanted: list[Line] = []
     done = 0
     for start, end, new in edits:
@@ -100,7 +103,7 @@ def _edited(document: Document, edits: Sequence[Edit], what: str) -> Document:
 
 
 def _raw(document: Document, text: str) -> bytes:
-    """The text as bytes of the file. Raises ConfigError if it cannot be encoded."""
+    """Encode text for writing to corosync.conf. Raises ConfigError if the text cannot be encoded."""
     try:
         return encoded(text)
     except UnicodeEncodeError:
@@ -124,7 +127,11 @@ def _step(document: Document) -> bytes:
 
 
 def _model_entry(document: Document, section: Section) -> Line:
-    """A template for a new entry of this section: its last entry, or a new line that is indented below its opening line."""
+    """Return a line whose formatting a new entry in this section should copy.
+
+    The template is the section's last entry. If the section has no entries, it is a line indented one level deeper than the
+    section's opening line.
+    """
     if section.entries:
         line = document.lines[section.entries[-1].line - 1]
         between = line.between if line.value else line.between.rstrip(BLANKS) + b" "
@@ -150,5 +157,8 @@ def _model_opening(document: Document, parent: Section, siblings: Sequence[Secti
 
 
 def _after(document: Document, line: Line) -> bytes:
-    """Return the line's ending, without blanks or bytes after a NUL. The default is the file's line ending."""
+    """Return only the line ending of `line`, dropping trailing blanks and any bytes after a NUL.
+
+    If the line has no ending, return the ending that the file uses.
+    """
     return line.ending or _ending(document)

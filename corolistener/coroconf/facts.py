@@ -1,7 +1,8 @@
 """The facts that corolistener needs from corosync.conf.
 
-The sections and keys are those of the seed's sample: totem (cluster_name, config_version), quorum (expected_votes, two_node),
-ihttpd (count, port0 ...) and nodelist.node (ring0_addr ..., nodeid, name, prio, replication). corosync ignores unknown keys.
+The sections and keys follow the sample file in the project's specification: totem (cluster_name, config_version), quorum
+(expected_votes, two_node), ihttpd (count, port0 ...) and nodelist.node (ring0_addr ..., nodeid, name, prio, replication). Some
+of these are not corosync's own keys, which is harmless because corosync ignores unknown keys.
 """
 
 from ipaddress import IPv4Address
@@ -15,10 +16,11 @@ from corolistener.ids import NodeId
 TOKEN_MS = 3000
 """corosync's default for totem.token since 3.1.0."""
 TOKEN_COEFFICIENT_MS = 650
-"""corosync's default for totem.token_coefficient: added per node beyond the second."""
+"""corosync's default for totem.token_coefficient: the ms added to the token timeout for each node beyond the second."""
 PRIO_MAX = 2**31 - 1
 VERSION_MAX = 2**53 - 1
-"""The highest config_version. corosync accepts 64 bits, but this limit leaves room above it and is exact in JSON."""
+"""The highest config_version that we accept. corosync allows 64 bits, but 53 bits leave headroom and are
+exact as a JSON number."""
 NODEID_MAX = 2**32 - 1
 LINKS = 8
 """The maximum number of links: corosync 3 has links 0 to 7."""
@@ -28,7 +30,8 @@ ON_OFF = {"on": True, "yes": True, "1": True, "off": False, "no": False, "0": Fa
 
 
 class NodeFacts(NamedTuple):
-    """One node of the nodelist. `addresses` are ring0_addr, ring1_addr ... in order; `line` is its opening line."""
+    """One node of the nodelist. `addresses` are ring0_addr, ring1_addr ... in order. `line` is where the
+    node's section starts."""
 
     nodeid: NodeId
     name: str
@@ -40,7 +43,10 @@ class NodeFacts(NamedTuple):
 
 
 class Facts(NamedTuple):
-    """The facts of one corosync.conf. `expected_votes` is None if corosync counts the votes itself (not set, or 0)."""
+    """The values that corolistener reads from one corosync.conf.
+
+    `expected_votes` is None if the key is missing or 0. corosync then sums the votes in the nodelist.
+    """
 
     cluster_name: str
     config_version: int
@@ -53,7 +59,7 @@ class Facts(NamedTuple):
     token_ms: int
     token_coefficient_ms: int
     device_votes: int = 0
-    """The votes of the quorum device; 0 without one."""
+    """The votes of the quorum device; 0 if there is no quorum device."""
     wait_for_all: bool = False
     last_man_standing: bool = False
     auto_tie_breaker: bool = False
@@ -102,7 +108,7 @@ def _given(value: int | None, default: int) -> int:
 def _nodes(document: Document) -> tuple[NodeFacts, ...]:
     lists = [each for each in document.sections("nodelist") if any(sub.name == "node" for sub in each.subsections)]
     if len(lists) > 1:
-        # corosync numbers the nodes of each list from 0: these nodes would overwrite the first ones, key by key.
+        # corosync numbers the nodes of each nodelist from 0, so the second list would overwrite the keys of the first list.
         raise document.refuse(lists[1].line, f"a second nodelist with nodes, the first is in line {lists[0].line}")
     nodes = tuple(read_node(document, section) for section in document.sections("nodelist.node"))
     seen: dict[int, int] = {}
@@ -164,7 +170,8 @@ def _switch(document: Document, entry: Entry | None) -> bool | None:
 
 
 def _ports(document: Document) -> tuple[int, ...]:
-    """The ports of ihttpd, port0 first. Raises ConfigError if their number is not `count`."""
+    """Return the ports in the ihttpd section, port0 first. Raises ConfigError if the number of ports
+    differs from ihttpd.count."""
     entries = {entry.key: entry for entry in document.entries() if entry.path.startswith("ihttpd.")}
     ports = {key: entry for key, entry in entries.items() if key.startswith("port")}
     counted = entries.get("count")

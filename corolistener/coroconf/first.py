@@ -1,4 +1,4 @@
-"""The first corosync.conf of a cluster: the shipped example with one node in place of its three."""
+"""Builds the initial corosync.conf of a new cluster from the shipped example, by reducing its three nodes to one."""
 
 from collections.abc import Sequence
 
@@ -13,8 +13,15 @@ PRIORITY = 100
 
 
 def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str], path: str) -> bytes:
-    """Return the example file, edited for a cluster of this name with only this node. The node keeps the id of the example's
-    first node. `addresses`: one for each link. `path`: the example's path. Raises ConfigError if a value cannot be written."""
+    """Return `example`, edited for a new cluster with this machine as its only node.
+
+    - `cluster`: the name of the cluster.
+    - `name`: the name of the node. The node keeps the id of the example's first node.
+    - `addresses`: the node's ring addresses, one for each link.
+    - `path`: the file name to show in error messages.
+
+    Raises ConfigError if a value cannot be written.
+    """
     me, *others = read_facts(parse(example, path)).nodes
     for node in others:
         example = with_node_removed(example, node.nodeid, path)
@@ -27,5 +34,6 @@ def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str]
 
 
 def is_distributions(facts: Facts) -> bool:
-    """Return whether this is the file that distributions install: all its ring addresses are loopback addresses."""
+    """Return whether corosync.conf is a Linux distribution's default file, in which all ring addresses are
+    loopback addresses."""
     return all(is_loopback(address) for node in facts.nodes for address in node.addresses)

@@ -18,13 +18,15 @@ WRONG_VOTES = (
     "expected-votes",
     "two-node",
 )
-"""The codes of problems that are fixed by removing the line. Most of these options allow two quorate parts at once."""
+"""The codes of vote-related problems that `import` fixes by removing the offending line. Most of those lines would let two
+partitions be quorate at once."""
 
 
 def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document, list[str]]:
-    """Return the file that corolistener needs, and a list with one description for each change.
+    """Adapt an existing corosync.conf for corolistener. Return the new document, and a description of each change.
 
-    `here`: the node with this host name. Raises ConfigError for an error that only an administrator can correct.
+    `here` and `host_name` are this machine's node id and host name. Raises ConfigError for an error that only an administrator
+    can correct.
     """
     changes: list[str] = []
     while (wrong := _wrong_votes(document)) is not None:
@@ -49,8 +51,11 @@ def _wrong_votes(document: Document) -> Problem | None:
 
 
 def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]) -> Document:
-    """Add missing names of nodes: host names that are known, or used as ring addresses. A wrong name would be worse than none,
-    because corosync first looks for its own host name in the nodelist."""
+    """Give each unnamed node a name: its first ring address if that is a host name, else its host name in `known`.
+
+    Other nodes stay unnamed. A guessed name could do harm, because corosync identifies the local node by first looking for the
+    machine's host name in the nodelist.
+    """
     nodes = read_facts(document).nodes
     taken = {word for node in nodes for word in (node.name, *node.addresses)}
     for node in nodes:

@@ -1,6 +1,6 @@
 """Splits one line of corosync.conf into pieces, exactly as corosync 3.1.7 reads it (exec/coroparse.c, parse_section).
 
-The five pieces, joined, are the line. corosync uses only `name` and `value`. These are its rules:
+Joining the five pieces of a `Line` restores the original bytes. corosync uses only `name` and `value`. Its parsing rules are:
 
 - corosync reads with fgets into 512 bytes: a line has at most 510 bytes before its newline, including a carriage return.
 - A line is a C string, so it ends at a NUL byte. A line with a NUL seems to have no newline, and is refused as too long. This
@@ -25,7 +25,7 @@ BLANKS = b" \t"
 COMMENT = re.compile(rb"(^|[ \t])(#|//|;)|;$")
 """Matches text that looks like a comment after a value or a brace."""
 OTHER_COMMENT = re.compile(rb"(;|//|/\*|--|<!|!)")
-"""Matches the start of a comment in other formats."""
+"""Matches comment markers of other file formats, such as `;` and `//`, which corosync does not support."""
 READ_BYTES = 511
 """The maximum number of bytes that one fgets of corosync reads, including the newline."""
 
@@ -44,7 +44,7 @@ class Refused(ValueError):
 
 
 class Line(NamedTuple):
-    """One line in pieces: `before + name + between + value + after` are its bytes."""
+    """One line of corosync.conf, split into pieces. `before + name + between + value + after` gives the original bytes."""
 
     kind: Kind
     before: bytes
@@ -59,14 +59,17 @@ class Line(NamedTuple):
 
     @property
     def ending(self) -> bytes:
-        """The line ending: CR LF or LF; nothing if the last line has none."""
+        """The line ending: CR LF or LF, or b"" for a last line without a newline."""
         if self.after.endswith(b"\r\n"):
             return b"\r\n"
         return b"\n" if self.after.endswith(b"\n") else b""
 
 
 def remark(raw: bytes) -> str:
-    """Return a hint if this value, or text after a brace, contains a comment or is in quotes; otherwise ""."""
+    """Return a hint for an error message if `raw` contains a comment or is quoted, else "".
+
+    `raw` is a value, or the text after a brace.
+    """
     if COMMENT.search(raw):
         return "; a comment needs a line of its own, which begins with #"
     quoted = len(raw) > 1 and raw[:1] == raw[-1:] and raw[:1] in b"\"'"
@@ -93,7 +96,7 @@ def cut(data: bytes) -> Iterator[bytes]:
 
 
 def read(raw: bytes, last: bool) -> Line:
-    """Split the line `raw`. `last`: it is the last line of the file. Raises Refused if corosync's parser would refuse it."""
+    """Split the line `raw` into pieces. `last` is True for the file's last line. Raises Refused if corosync would reject it."""
     string = raw.split(b"\0", 1)[0]
     at_end = last and not raw.endswith(b"\n") and len(raw) < READ_BYTES
     if string and not string.endswith(b"\n") and not at_end:

@@ -7,7 +7,12 @@ from corolistener.coroconf.tree import Document
 
 
 class Severity(Enum):
-    """error: corosync or corolistener cannot work; warning: ignored, or probably a mistake; info: worth knowing."""
+    """How serious a problem in corosync.conf is.
+
+    - ERROR: corosync or corolistener cannot work.
+    - WARNING: a setting is ignored, or is probably a mistake.
+    - INFO: nothing is wrong, but the fact is worth knowing.
+    """
 
     ERROR = "error"
     WARNING = "warning"
@@ -25,7 +30,7 @@ class Problem:
 
 
 def error(line: int, code: str, text: str) -> Problem:
-    """Return a Problem with which corosync or corolistener cannot work."""
+    """Return a Problem that prevents corosync or corolistener from working."""
     return Problem(Severity.ERROR, line, code, text)
 
 
@@ -40,7 +45,10 @@ def info(line: int, code: str, text: str) -> Problem:
 
 
 def line_of(document: Document, path: str) -> int:
-    """Return the line of the effective (last) entry of `path`. Falls back to the line of its last section, and then to 0."""
+    """Return the line number of the last (effective) entry for `path`.
+
+    If the key is not set, return the opening line of the last section in which it belongs, or 0 if there is no such section.
+    """
     entry = document.entry(path)
     if entry is not None:
         return entry.line

@@ -1,8 +1,8 @@
-"""Makes a reload safe that changes the ring's key or cipher (docs/decisions/0042).
+"""Keeps the ring from splitting when a reload changes its key or cipher (docs/decisions/0042).
 
-Each corosync drops the old key two token rotations after the reload, without waiting for the others. A node that has missed
-one message cannot switch to the new key, and by default it requests that message only after five rotations.
-The ring then splits.
+Each corosync drops the old key two token rotations after the reload, without waiting for the other nodes. A node that has
+missed a message cannot switch to the new key until the message is retransmitted. By default, the node requests the
+retransmission only after five rotations. By then the other nodes have dropped the old key, and the ring splits.
 """
 
 from corolistener.coroconf.edit import remove, set_value
@@ -10,7 +10,8 @@ from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 
 MISS_COUNT, AT_ONCE = "totem.miss_count_const", "1"
-"""The number of token rotations after which corosync requests a missing message, and the value that a new key needs."""
+"""MISS_COUNT names the setting for how many token rotations corosync waits before it requests a missing message. AT_ONCE is the
+value that this setting needs during a key change."""
 ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, or the new key or cipher could have split the ring; the next change may undo that"
 
 
@@ -21,12 +22,15 @@ def changes_crypto(before: Document, after: Document) -> bool:
 
 
 def prepared(before: Document, after: Document) -> Document:
-    """Return `after` so that a ring that runs with `before` survives the reload."""
+    """Return `after`, with miss_count_const set to 1 if its key or cipher differs from `before`.
+
+    Without this setting, reloading the new file could split the ring.
+    """
     return with_totem(after, MISS_COUNT, AT_ONCE) if changes_crypto(before, after) else after
 
 
 def with_totem(document: Document, path: str, value: str | None) -> Document:
-    """Return the document with this value of a setting in the section totem, or without the setting if `value` is None."""
+    """Return the document with the totem setting `path` set to `value`. A value of None removes the setting."""
     if value is not None:
         return set_value(document, document.sections("totem")[-1], path.removeprefix("totem."), value)
     entry = document.entry(path)

@@ -1,7 +1,7 @@
 """The settings of corosync.conf that a running corosync does not apply on a reload.
 
-Measured with corosync 3.1.7: it logs "cannot be changed at run-time" for most of them. It reads the options of votequorum and
-the port without a log line, and without an effect. In cmap, the settings that it logs keep the value that is in use.
+Observed with corosync 3.1.7: for most of these settings, corosync logs "cannot be changed at run-time", and cmap keeps the
+value that is in use. Changes to the votequorum options and to the port are ignored silently.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,7 +17,7 @@ SILENT = tuple(f"quorum.{key}" for key in ("wait_for_all", "last_man_standing", 
 LINK = "totem.interface"
 OF_KNET = (f"{LINK}.mcastport", f"{LINK}.knet_transport")
 OF_UDP = (f"{LINK}.mcastport", f"{LINK}.mcastaddr", f"{LINK}.broadcast")
-"""The settings from which corosync makes the sockets of a link, by transport. It does so only once."""
+"""The settings that corosync uses to create a link's sockets, for knet and for udp. A reload does not recreate the sockets."""
 APART = ("totem.transport", *OF_KNET, *OF_UDP)
 """Settings that must be equal on all nodes: nodes that run with different values cannot communicate."""
 DEFAULTS = {"totem.transport": "knet", f"{LINK}.knet_transport": "udp", f"{LINK}.broadcast": "no"}

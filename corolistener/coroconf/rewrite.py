@@ -1,8 +1,8 @@
-"""The changes of corosync.conf that the cluster agrees on. They take and return bytes, with the same result on every node.
+"""Functions for the cluster-wide changes of corosync.conf. They take and return bytes, with the same result on every node.
 
-Each function changes only the necessary bytes. Only `with_version` sets the version. They raise ConfigError if the file is not
-valid, if a node is missing (or exists already), or if a value cannot be written. Adding or editing a node also raises it if the
-result would have a new error.
+Each function changes only the necessary bytes. Only `with_version` sets the version. The functions raise ConfigError if the
+file is invalid, if a node is missing (or already exists), or if a value cannot be written. Adding or editing a node also raises
+ConfigError if the change would introduce a new error.
 """
 
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ class NodeSpec:
     replication: bool | None = None
 
     def pairs(self) -> list[tuple[str, str]]:
-        """The node's keys and values, in the order of the seed's sample."""
+        """Return the node's keys and values, ordered as in the sample corosync.conf of the project's specification."""
         pairs = [(f"ring{link}_addr", address) for link, address in enumerate(self.addresses)]
         pairs.append(("nodeid", str(self.nodeid)))
         if self.name:
@@ -46,7 +46,7 @@ def with_version(data: bytes, version: int, path: str = "corosync.conf") -> byte
 
 
 def with_priorities(data: bytes, priorities: Mapping[int, int], path: str = "corosync.conf") -> bytes:
-    """The file with these priorities (nodeid -> `prio`). A `prio` that already has the same value keeps its spelling."""
+    """Return the file with these priorities (nodeid -> `prio`). A `prio` line whose value does not change is left untouched."""
     document = parse(data, path)
     facts = read_facts(document)
     for nodeid in sorted(set(priorities) - {node.nodeid for node in facts.nodes}):
@@ -59,9 +59,9 @@ def with_priorities(data: bytes, priorities: Mapping[int, int], path: str = "cor
 
 
 def with_node_added(data: bytes, node: NodeSpec, path: str = "corosync.conf") -> bytes:
-    """The file with one more node at the end of the nodelist. If expected_votes is set, the node's votes are added to it.
+    """Return the file with a node appended to the nodelist. If expected_votes is set, it increases by the node's votes.
 
-    two_node becomes 0 with the third node, because corosync allows it only with two.
+    Adding a third node switches two_node off, because corosync does not allow that option with more than two nodes.
     """
     before = parse(data, path)
     facts = read_facts(before)
@@ -76,10 +76,10 @@ def with_node_added(data: bytes, node: NodeSpec, path: str = "corosync.conf") ->
 
 
 def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> bytes:
-    """The file without this node's section. If expected_votes is set, the node's votes are subtracted from it.
+    """Return the file without this node's section. If expected_votes is set, it decreases by the node's votes.
 
-    two_node stays if one node is left, so that this node keeps its quorum while another one joins. It is never switched on. The
-    last node cannot be removed: ConfigError.
+    A removal never switches two_node on. If two_node is already on and one node remains, the option stays on, so that the
+    remaining node keeps its quorum while a new node joins. Removing the last node raises ConfigError.
     """
     document = parse(data, path)
     section = _section(document, nodeid)
@@ -90,9 +90,10 @@ def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> 
 
 
 def with_node_edited(data: bytes, nodeid: int, changes: Mapping[str, str | None], path: str = "corosync.conf") -> bytes:
-    """The file with these values for the node's keys, set in the given order. None removes the key.
+    """Return the file with `changes` applied to the node's keys, in the given order. A value of None removes the key.
 
-    If expected_votes is set, it follows a change of quorum_votes. The nodeid cannot be edited, because it identifies the node.
+    If quorum_votes changes and expected_votes is set, expected_votes changes by the same amount. The nodeid cannot be edited,
+    because it identifies the node.
     """
     before = document = parse(data, path)
     facts = read_facts(document)
@@ -113,7 +114,11 @@ def _with_key(document: Document, section: Section, key: str, value: str | None)
 
 
 def _with(document: Document, name: str, key: str, value: str) -> Document:
-    """Set `name.key: value`: in the effective entry, else in the last section of this name, else in a new section."""
+    """Set `key` to `value` in the section `name`.
+
+    If the key exists, update its effective (last) entry. Otherwise add it to the last section of that name, or to a new
+    section.
+    """
     entry = document.entry(f"{name}.{key}")
     if entry is not None:
         return replace_value(document, entry, value)

@@ -1,4 +1,4 @@
-"""Checks whether one corosync.conf may replace another, whether corosync must reload it, and shows the difference."""
+"""Compares an old and a new corosync.conf: whether the new file is acceptable, whether it needs a reload, and what differs."""
 
 from difflib import unified_diff
 
@@ -9,15 +9,15 @@ from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
 UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node.replication", "ihttpd"))
-"""Keys and sections that change nothing in corosync. The version is only a number that it compares."""
+"""Keys and sections that do not affect how corosync runs. This includes config_version, which corosync only compares."""
 HARMLESS = UNREAD | {"logging", "totem.miss_count_const"}
 
 
 def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str = "corosync.conf") -> Facts:
-    """Return the facts of `new` if it may replace `old` on node `own_nodeid`. `old` is None if there is no file yet.
+    """Check that the file `new` may replace `old` on node `own_nodeid`, and return the facts of `new`. Raises ConfigError.
 
-    Otherwise raises ConfigError. `new` must be valid and contain this node. Compared with `old`, it must have the same cluster
-    name, a higher config_version and no new errors (see `validate`).
+    `new` must be valid and contain this node. Compared with `old`, it must have the same cluster name, a higher config_version
+    and no new errors (see `validate`). `old` is None if the node has no file yet.
     """
     document = parse(new, path)
     facts = read_facts(document)

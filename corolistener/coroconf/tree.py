@@ -14,7 +14,8 @@ from corolistener.coroconf.lines import Kind, Line, Refused, cut, read, remark, 
 from corolistener.errors import ConfigError
 
 PATH_BYTES = 254
-"""Maximum length of path, dot and name together. With a NUL they must fit into ICMAP_KEYNAME_MAXLEN, 255 bytes."""
+"""Maximum length of a full name (`path.name`) in bytes. With its terminating NUL, it must fit into
+ICMAP_KEYNAME_MAXLEN (255)."""
 KEY_BYTES_MIN = 3
 """Minimum length of a cmap key."""
 KEY_CHARACTERS = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:")
@@ -41,7 +42,10 @@ class Entry(NamedTuple):
 
 
 class Section(NamedTuple):
-    """A section from its opening line to its closing line, 1-based. The whole file is the section "" from line 0 to n+1."""
+    """A section of corosync.conf. `line` and `end` are the 1-based numbers of its opening and closing lines.
+
+    The root section stands for the whole file. Its path is "", and in a file of n lines it spans lines 0 to n+1.
+    """
 
     path: str
     name: str
@@ -77,16 +81,19 @@ class Section(NamedTuple):
 
 
 class Document(NamedTuple):
-    """A parsed file. `path` is its name in messages, `lines[n - 1]` its line n, `root` its tree.
+    """A parsed corosync.conf.
 
-    `last` and `by_path` are indexes, because some checks look up a path once for each node of the nodelist.
+    - `path`: the file name to show in messages.
+    - `lines`: all lines of the file; line n is `lines[n - 1]`.
+    - `root`: the tree of sections and entries.
+    - `last`, `by_path`: indexes for fast lookup, because some checks look up a path once for each node of the nodelist.
     """
 
     path: str
     lines: tuple[Line, ...]
     root: Section
     last: Mapping[str, Entry]
-    """The effective entry of each path."""
+    """The last entry for each key path. If a key is set more than once, the last entry takes effect."""
     by_path: Mapping[str, tuple[Section, ...]]
     """The sections of each path, in file order."""
 
@@ -103,7 +110,7 @@ class Document(NamedTuple):
         return self.by_path.get(path, ())
 
     def entry(self, path: str) -> Entry | None:
-        """The last entry of this path, which is the effective one; None if there is none."""
+        """Return the last (effective) entry for `path`, or None if the key is not set."""
         return self.last.get(path)
 
     def get(self, path: str) -> str | None:
@@ -117,7 +124,10 @@ class Document(NamedTuple):
         return None if entry is None else integer(self, entry, least, most)
 
     def refuse(self, line: int, why: str) -> ConfigError:
-        """Return the error to raise for this line (0: for the whole file). A comment behind a value is named as the reason."""
+        """Return a ConfigError for the given line, or for the whole file if `line` is 0.
+
+        If the line's value has a trailing comment or quotes, the message points that out as the likely cause.
+        """
         if not 0 < line <= len(self.lines):
             return ConfigError(self.path, line, why)
         shown = self.lines[line - 1]
@@ -159,7 +169,7 @@ class _Open:
         self.items: list[Entry | Section] = []
 
     def inside(self, name: str) -> str:
-        """The path of a key or section of this name in this section."""
+        """Return the full path of the key or subsection `name` of this section."""
         return f"{self.path}.{name}" if self.path else name
 
 
@@ -212,7 +222,8 @@ class _Builder:
         done = self.open.pop()
         section = Section(done.path, done.name, done.line, len(self.lines) + 1, tuple(done.items))
         self.open[-1].items.append(section)
-        self.sections.setdefault(section.path, []).append(section)  # sections of one path never nest: they end in file order
+        # This list stays in file order: sections with the same path cannot nest, so they close in the order in which they open.
+        self.sections.setdefault(section.path, []).append(section)
 
 
 def _check_length(path: str, name: str) -> None:

@@ -1,8 +1,8 @@
-"""Checks a parsed corosync.conf for settings that corosync 3 refuses or ignores, or with which corolistener cannot work.
+"""Checks a parsed corosync.conf for settings that corosync 3 rejects or ignores, or that prevent corolistener from working.
 
-With an error, corosync does not start or never becomes quorate, or corolistener cannot work. A warning marks a setting that is
-ignored or probably a mistake. An info is worth knowing. The rules are those of corosync 3.1.7: exec/totemconfig.c and
-logconfig.c, which `corosync -t` checks, and exec/votequorum.c, which it does not check.
+An error means that corosync does not start or never becomes quorate, or that corolistener cannot work. A warning marks a
+setting that is ignored or probably a mistake. An info is only a hint. The rules come from exec/totemconfig.c, logconfig.c and
+votequorum.c of corosync 3.1.7. `corosync -t` checks only the rules of the first two files.
 """
 
 from collections import Counter
@@ -39,7 +39,10 @@ def problems(document: Document) -> list[Problem]:
 
 
 def new_errors(old: Document, new: Document) -> list[Problem]:
-    """The errors in `new` whose code is less frequent in `old`. So a change may keep old errors, but not add new ones."""
+    """Return the errors in `new` whose code occurs more often in `new` than in `old`.
+
+    Callers use this to reject a change that adds errors, while tolerating errors that the file already had.
+    """
     before = Counter(problem.code for problem in problems(old) if problem.severity is Severity.ERROR)
     now = [problem for problem in problems(new) if problem.severity is Severity.ERROR]
     counts = Counter(problem.code for problem in now)
@@ -47,7 +50,7 @@ def new_errors(old: Document, new: Document) -> list[Problem]:
 
 
 def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
-    """Report the reason if corolistener cannot read the facts, unless another error already names that line."""
+    """Report the error if `read_facts` fails on the file, unless `found` already has an error for the same line."""
     try:
         read_facts(document)
     except ConfigError as refused:
@@ -56,7 +59,7 @@ def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
 
 
 def _remarks(document: Document, found: list[Problem]) -> Iterator[Problem]:
-    """Report comments and quotes that are part of a value, unless a problem of that line says so already."""
+    """Warn about comments and quotes that corosync reads as part of a value, unless `found` has the same hint for that line."""
     told = {(problem.line, problem.text.rpartition("; ")[2]) for problem in found}
     for entry in document.entries():
         why = remark(encoded(entry.value)).removeprefix("; ")
@@ -81,7 +84,7 @@ def _quorum(document: Document) -> Iterator[Problem]:
 
 
 def _device(document: Document) -> Iterator[Problem]:
-    """Report votequorum options that conflict with a quorum device. With expected_votes, the device's votes must be set too."""
+    """Report votequorum options that conflict with a quorum device, such as expected_votes without quorum.device.votes."""
     for key in ("two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"):
         if number(document, f"quorum.{key}"):
             line = line_of(document, f"quorum.{key}")

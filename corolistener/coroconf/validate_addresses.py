@@ -10,7 +10,8 @@ from corolistener.coroconf.tree import Document, Entry, Section
 
 RING_ADDRESS = re.compile(r"ring(.*)_addr")
 ONLY = {"ipv4": "IPv4", "ipv6": "IPv6"}
-"""The values of totem.ip_version that exclude a family. The other values only set the preferred family for host names."""
+"""The values of totem.ip_version that allow only one address family. Other values just set the preferred
+family for host names."""
 
 
 def address_problems(document: Document, nodes: tuple[Section, ...]) -> list[Problem]:
@@ -29,7 +30,7 @@ def ring_addresses(nodes: Iterable[Section]) -> Iterator[Entry]:
 
 
 def needed_family(document: Document) -> tuple[str, str]:
-    """Return the only address family that corosync accepts, and the reason. Both are "" if it accepts any family."""
+    """Return (address family, reason) if the file restricts corosync to one address family, else ("", "")."""
     version = document.get("totem.ip_version")
     if version in ONLY:
         return ONLY[version], f"totem.ip_version is {version}"
@@ -60,7 +61,7 @@ def _address(entry: Entry) -> Iterator[Problem]:
 
 
 def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report loopback addresses. They are in the file that distributions install, for a node that is alone."""
+    """Report loopback ring addresses. They are an error unless there is only one node, as in a distribution's default file."""
     found = [entry for entry in ring_addresses(nodes) if is_loopback(entry.value)]
     if found:
         names = ", ".join(dict.fromkeys(entry.value for entry in found))
@@ -69,7 +70,7 @@ def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
 
 
 def _twice(nodes: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report addresses that are given twice, also in another notation, and also for two links of one node."""
+    """Report duplicate ring addresses, even if they are written differently or belong to two links of the same node."""
     seen: dict[str, Entry] = {}
     for node in nodes:
         for entry in ring_addresses((node,)):
@@ -81,7 +82,10 @@ def _twice(nodes: tuple[Section, ...]) -> Iterator[Problem]:
 
 
 def _families(document: Document, nodes: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report addresses of a family that corosync refuses, and links that mix IPv4 and IPv6. Host names have no known family."""
+    """Report addresses of a family that corosync rejects, and links that mix IPv4 and IPv6.
+
+    Host names are skipped, because their address family is unknown.
+    """
     needed, reason = needed_family(document)
     for link in range(LINKS):
         first = needed

@@ -1,7 +1,7 @@
-"""Finds settings with which two parts of a cluster can be quorate at once, or a part without a majority of all votes.
+"""Finds settings that let two partitions be quorate at once, or let a partition be quorate without a majority of all votes.
 
-In a part without that majority corolistener does nothing, even if corosync reports it as quorate (docs/safety.md, "Rule 3").
-So these settings do not have the intended effect, and most of them are errors.
+corolistener never acts in a partition without that majority, even if corosync reports the partition as quorate (docs/safety.md,
+"Rule 3"). So these settings do not have the intended effect, and most of them are errors.
 """
 
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ NOTHING = "corolistener does nothing in a part without a majority of all votes"
 
 
 def claim_problems(document: Document) -> Iterator[Problem]:
-    """Report settings with which one part of the cluster can be quorate while another part may be quorate, too."""
+    """Report settings that could let two partitions of the cluster be quorate at the same time."""
     nodes = document.sections("nodelist.node")
     device = bool(document.get("quorum.device.model"))
     yield from _expected(document, nodes, device)

@@ -39,7 +39,7 @@ def link_problems(document: Document, transport: str) -> list[Problem]:
 
 
 def _number(section: Section) -> int:
-    """The section's link number; 0 if it is not a number, which corosync refuses anyway."""
+    """Return the section's linknumber, or 0 if the value is missing or not a number. corosync rejects a non-number anyway."""
     value = section.get("linknumber") or "0"
     return int(value) if value.isascii() and value.isdigit() else 0
 
@@ -54,7 +54,7 @@ def _links(interfaces: tuple[Section, ...]) -> Mapping[int, Link]:
 
 
 def _numbers(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report several sections for one link, because their author probably meant different links."""
+    """Warn if several interface sections configure the same link, because the author probably meant different links."""
     seen: dict[int, int] = {}
     for section in interfaces:
         number, given = _number(section), section.get("linknumber") is not None
@@ -81,7 +81,10 @@ def _ignored(document: Document, section: Section, transport: str) -> Iterator[P
 
 
 def _sends_none(document: Document, transport: str) -> str:
-    """Why this transport sends no multicast. A file of corosync 2 names no transport, because udp was the default there."""
+    """Return a message that explains that this transport does not use multicast.
+
+    A file without totem.transport gets its own message, because it may come from corosync 2, where the default was udp.
+    """
     if document.get("totem.transport") is None:
         return "without totem.transport corosync 3 takes knet, which sends no multicast: write transport: udp for that"
     return f"transport {transport} sends no multicast, only transport udp does"
@@ -130,7 +133,7 @@ def _multicast(document: Document, link: Link) -> Iterator[Problem]:
 
 
 def _address(value: str) -> bool | None:
-    """Whether this is a multicast address; None if it is not an address that every machine understands alike."""
+    """Return whether `value` is a multicast address; None if it is not an IP address, or has a machine-specific `%zone`."""
     try:
         return None if "%" in value else ip_address(value).is_multicast
     except ValueError:

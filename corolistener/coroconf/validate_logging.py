@@ -24,7 +24,7 @@ AT_THE_TOP = {
     **dict.fromkeys(("fileline", "function_name", "blackbox"), ON_OFF),
     "timestamp": ("on", "off", "hires"),
 }
-"""The keys of logging itself."""
+"""The keys allowed directly in the logging section, with the values that corosync accepts."""
 
 
 def logging_problems(document: Document) -> Iterator[Problem]:
@@ -32,10 +32,10 @@ def logging_problems(document: Document) -> Iterator[Problem]:
     for section in document.sections("logging"):
         yield from _words(section, AT_THE_TOP)
     for section in document.sections("logging.logger_subsys"):
-        if "." not in (section.get("subsys") or ""):  # corosync never finds a subsystem with a dot in its name
+        if "." not in (section.get("subsys") or ""):  # corosync ignores a subsystem with a dot in its name
             yield from _words(section, EVERYWHERE)
     for section in document.sections("logging.logging_daemon"):
-        if section.get("name") == "corosync":  # other daemons have values of their own
+        if section.get("name") == "corosync":  # skip the sections of other daemons, which accept different values
             yield from _words(section, AT_THE_TOP if section.get("subsys") is None else EVERYWHERE)
 
 

@@ -13,7 +13,7 @@ KNET_NODEID_MAX = 65535
 
 
 def node_problems(document: Document) -> list[Problem]:
-    """The problems of the nodelist, and of the numbers in quorum that must match it."""
+    """Return the problems of the nodelist, and of the vote settings in the quorum section that must match the nodelist."""
     sections = document.sections("nodelist.node")
     if not sections:
         return [error(line_of(document, "nodelist."), "nodelist", "there is no node in a nodelist: corosync 3 needs one")]

@@ -19,7 +19,8 @@ CRYPTO = ("crypto_cipher", "crypto_hash")
 RETRANSMITS = 4
 """corosync's default for token_retransmits_before_loss_const."""
 KNET_STEADY_MS = 1000
-"""The shortest stable token timeout with knet's default ping timers. Below it, membership changed dozens of times a minute."""
+"""The shortest token timeout that is stable with knet's default ping timers. In tests with shorter timeouts, the membership
+changed dozens of times a minute."""
 PING_STEADY_MS = 500
 
 
@@ -58,7 +59,10 @@ def _transport(document: Document, transport: str) -> Iterator[Problem]:
 
 
 def crypto(document: Document) -> tuple[str, str]:
-    """Return (cipher, hash), each "none" if off. As in corosync, secauth sets both; the crypto_* keys override it."""
+    """Return the ring's (cipher, hash). Each is "none" if it is disabled.
+
+    As in corosync, secauth sets the default for both, and crypto_cipher and crypto_hash override that default.
+    """
     on = document.get("totem.secauth") == "on"
     cipher = document.get("totem.crypto_cipher") or ("aes256" if on else "none")
     return cipher, document.get("totem.crypto_hash") or ("sha256" if on else "none")

@@ -11,9 +11,9 @@ from corolistener.coroconf.tree import Document, Entry, Section
 from corolistener.coroconf.validate_logging import AT_THE_TOP, EVERYWHERE
 
 ALIKE = 0.7
-"""How similar a mistyped word must be to a known one, as difflib measures it: 0 to 1."""
+"""The minimum similarity (difflib ratio, 0 to 1) at which a known word is suggested for a mistyped word."""
 STEM = 4
-"""The minimum length of a prefix: two words are similar if one is a prefix of the other and has at least this length."""
+"""Two words also count as similar if the shorter word is a prefix of the longer word and has at least this many characters."""
 LOGFILE = "logfile to_file tags"
 WORDS = {
     "totem": "cluster_name secauth keyfile key link_mode transport clear_node_high_bit block_unlisted_ips vsftype rrp_mode"
@@ -41,8 +41,10 @@ WORDS = {
     "nozzle": "name ipaddr ipprefix macaddr",
     "ihttpd": "count port",
 }
-"""The keys that corosync, its quorum device or corolistener read, by section, without those in RULES. Each key of SERIES
-stands for all keys that begin with it."""
+"""The keys that corosync, its quorum device or corolistener read, by section, in addition to the keys in RULES.
+
+`port`, `exec_` and `ring` each stand for a series of keys, such as port0, port1 ... (see SERIES).
+"""
 KNOWN = {path: frozenset((*words.split(), *RULES.get(path, ()))) for path, words in WORDS.items()} | {
     "totem.interface.member": frozenset(("memberaddr",))
 }
@@ -88,7 +90,7 @@ def _sections(parent: Section, path: str) -> Iterator[Problem]:
 
 @lru_cache
 def _inside(path: str) -> frozenset[str]:
-    """The names of the known sections directly inside this one."""
+    """Return the names of the known sections directly inside the section `path`."""
     parts = ((known.rpartition(".")[0], known.rpartition(".")[2]) for known in KNOWN)
     return frozenset(name for outer, name in parts if outer == path)
 
@@ -96,7 +98,7 @@ def _inside(path: str) -> frozenset[str]:
 def _key(entry: Entry, path: str) -> Iterator[Problem]:
     section, _, key = entry.path.rpartition(".")
     if section != path and section in KNOWN and key in KNOWN[section]:
-        return  # written with dots outside its section: `misplaced` reports it
+        return  # `misplaced` reports a known key that is written as a dotted path outside its section
     level, why = _judged(key if section in KNOWN else entry.key, section if section in KNOWN else path)
     if why:
         yield (warning if level else info)(entry.line, "mistyped-key" if level else "unknown-key", why)
@@ -104,7 +106,8 @@ def _key(entry: Entry, path: str) -> Iterator[Problem]:
 
 @lru_cache(maxsize=4096)
 def _judged(key: str, path: str) -> tuple[bool, str]:
-    """Return whether the key is probably a mistake, and the problem's text. The text is "" if this section has such a key."""
+    """Return (whether `key` is probably a mistake, the message). The message is "" if the key is valid in
+    the section `path`."""
     series = SERIES.fullmatch(key)
     known = KNOWN.get(path, frozenset())
     if key in known or (series is not None and series[series.lastindex or 0] in known):

@@ -1,4 +1,4 @@
-"""The cffi builders, one for each library of corosync. setup.py names them, and only setuptools runs this module."""
+"""The cffi builders, one for each library of corosync. setup.py lists the builders, and only setuptools runs this module."""
 
 from pathlib import Path
 

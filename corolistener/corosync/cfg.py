@@ -18,7 +18,12 @@ MOST_REASON = 255
 
 
 class Shutdown(IntEnum):
-    """How to shut down: ask the trackers and obey their votes, ask them and ignore their votes, or do not ask."""
+    """The shutdown modes. A tracker is a client that has registered to vote on shutdown requests.
+
+    - REQUEST: ask the trackers, and shut down only if they all agree.
+    - REGARDLESS: ask the trackers, but ignore their votes.
+    - IMMEDIATE: do not ask the trackers.
+    """
 
     REQUEST = 0
     REGARDLESS = 1
@@ -26,7 +31,7 @@ class Shutdown(IntEnum):
 
 
 class ShutdownRequested(NamedTuple):
-    """corosync on this node has a request to shut down. Call reply_to_shutdown() within `cfg.shutdown_timeout` ms."""
+    """corosync on this node was asked to shut down. Call reply_to_shutdown() within `cfg.shutdown_timeout` ms."""
 
     flags: Shutdown
 
@@ -79,7 +84,7 @@ class Cfg(Handle):
         super().__init__(_library, handle[0])
 
     def dispatch(self) -> list[ShutdownRequested]:
-        """Return the events since the last call, oldest first. Never blocks. Handle describes the errors."""
+        """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
         return self._dispatch()
 
     def local_get(self) -> int:
@@ -118,10 +123,13 @@ class Cfg(Handle):
     def reload_config(self) -> None:
         """Make every node on the ring reload its own corosync.conf.
 
-        If a node's file is not valid, this node keeps its present configuration. If it is the local node, InvalidParam is
-        raised, but the other nodes have reloaded. The result on another node is only in its own cmap (3.1.7): after invalid
-        values, `config.reload_status` is the error (1 means success). After a file that cannot be parsed, it does not change,
-        but `config.totemconfig_reload_in_progress` stays 1 until the next reload.
+        A node whose file is invalid keeps its current configuration. If the local file is invalid, this call raises
+        InvalidParam, but the other nodes still reload. The result on a remote node is visible only in that node's cmap
+        (corosync 3.1.7):
+
+        - If the file has invalid values, `config.reload_status` contains the error code (1 means success).
+        - If the file cannot be parsed, `config.reload_status` does not change, but `config.totemconfig_reload_in_progress`
+          stays 1 until the next reload.
         """
         self._call(lib.corosync_cfg_reload_config)
 
@@ -144,16 +152,19 @@ class Cfg(Handle):
         self._call(lib.corosync_cfg_try_shutdown, flags)
 
     def reply_to_shutdown(self, agree: bool) -> None:
-        """Vote on the ShutdownRequested. One vote against it stops a REQUEST. Without a request this does nothing."""
+        """Vote on the pending shutdown request, if any. In the mode REQUEST, a single "no" cancels the shutdown."""
         reply = lib.COROSYNC_CFG_SHUTDOWN_FLAG_YES if agree else lib.COROSYNC_CFG_SHUTDOWN_FLAG_NO
         self._call(lib.corosync_cfg_replyto_shutdown, reply)
 
     def trackstart(self) -> None:
-        """Become a tracker: dispatch() reports shutdown requests. If a tracker does not answer, a REQUEST fails."""
+        """Register as a tracker, so that dispatch() reports shutdown requests.
+
+        A shutdown in the mode REQUEST fails if any tracker does not reply.
+        """
         self._call(lib.corosync_cfg_trackstart, 0)
 
     def trackstop(self) -> None:
-        """Stop being a tracker."""
+        """Stop receiving shutdown requests. This undoes trackstart()."""
         self._call(lib.corosync_cfg_trackstop)
 
 

@@ -1,6 +1,7 @@
 """corosync's map of configuration and run-time state (libcmap): typed values with dotted keys.
 
-Does not import typing, dataclasses or logging, because `corolistener -l` imports this module if no daemon runs.
+`corolistener -l` imports this module if no daemon runs, and must start fast. So the module avoids the slow imports of typing,
+dataclasses and logging.
 """
 
 from __future__ import annotations
@@ -33,7 +34,10 @@ class Map(IntEnum):
 
 
 class Type(IntEnum):
-    """corosync's type of a value. In Python, INT and UINT are int, FLOAT and DOUBLE float, STRING str, BINARY bytes."""
+    """The type of a value in cmap.
+
+    INT and UINT types map to Python's int, FLOAT and DOUBLE to float, STRING to str, and BINARY to bytes.
+    """
 
     INT8 = 1
     UINT8 = 2
@@ -100,7 +104,7 @@ class Cmap(Handle):
         super().__init__(_library, handle[0])
 
     def dispatch(self) -> list[KeyChanged]:
-        """Return the events since the last call, oldest first. Never blocks. Handle describes the errors."""
+        """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
         return self._dispatch()
 
     def get(self, key: str) -> Value:
@@ -156,7 +160,7 @@ class Cmap(Handle):
                 continue
 
     def track_add(self, key: str, *, prefix: bool = False, events: Event = EVERY_EVENT) -> int:
-        """Track `events` of `key`, or of all keys that begin with it (`prefix`). Returns the handle of the track.
+        """Subscribe to `events` of `key`, or with `prefix` of all keys that begin with `key`. Returns a tracking handle.
 
         The key need not exist yet. Setting a key to its present value is not an event.
         """
@@ -167,7 +171,7 @@ class Cmap(Handle):
         return track[0]
 
     def track_delete(self, track: int) -> None:
-        """End a track that track_add() started. Raises BadHandle if there is no such `track`."""
+        """Cancel a subscription made with track_add(). Raises BadHandle if the tracking handle `track` is unknown."""
         self._call(lib.cmap_track_delete, track)
 
     def _read(self, key: bytes) -> tuple[int, bytes]:
@@ -191,7 +195,7 @@ def _key(call: str, key: str) -> bytes:
 
 
 def _value(kind: int, raw: bytes) -> Value:
-    """Convert bytes from corosync to a Python value. A type that this version does not know stays bytes."""
+    """Convert bytes from corosync to a Python value. A value of an unknown type is returned as bytes."""
     if kind == Type.STRING:
         return text(raw.partition(b"\0")[0])
     number = _NUMBERS.get(kind)

@@ -53,7 +53,10 @@ class GroupChanged(NamedTuple):
 
 
 class RingChanged(NamedTuple):
-    """The new ring id, and the ids of all nodes on the ring, even those without a group. Also sent after our own join()."""
+    """The ring has changed. corosync also sends this event after our own join().
+
+    `members` lists all nodes on the ring, including nodes that have no process in a group.
+    """
 
     ring: RingId
     members: tuple[int, ...]
@@ -84,14 +87,14 @@ class Cpg(Handle):
         self._left = False
 
     def dispatch(self) -> list[Value]:
-        """Return the events since the last call, oldest first. Never blocks. Handle describes the errors."""
+        """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
         return self._dispatch()
 
     def join(self, group: str | bytes) -> None:
         """Join `group`, a name of at most 128 bytes. The join is complete when a GroupChanged contains this process.
 
         Raises Exist if this handle has joined before, or if another handle of this process is in the group. Raises TryAgain
-        while corosync still remembers an earlier handle of this process there.
+        while corosync still lists an earlier handle of this process in the group.
         """
         if self._group is not None:  # after a leave, corosync 3.1 refuses a new join, and libcpg would retry for ever
             raise Exist("cpg_join")
@@ -110,7 +113,7 @@ class Cpg(Handle):
         A message larger than max_atomic_msgsize() is sent in pieces and delivered as a whole. This call then takes longer. It
         raises Interrupt if the group changed meanwhile; then no member receives the message.
         """
-        self._joined("cpg_mcast_joined")  # corosync would only log the error, and lose the message
+        self._joined("cpg_mcast_joined")  # if no group is joined, corosync would only log an error and drop the message
         base = ffi.from_buffer(message)
         iovec = ffi.new("struct iovec *", {"iov_base": base, "iov_len": len(message)})
         self._call(lib.cpg_mcast_joined, lib.CPG_TYPE_AGREED, iovec, 1)
@@ -154,7 +157,10 @@ class Cpg(Handle):
         return state[0] == lib.CPG_FLOW_CONTROL_ENABLED
 
     def _joined(self, call: str) -> Name:
-        """The joined group. Raises NotExist without one, because leaving any other group would block the handle for ever."""
+        """Return the name of the joined group. Raises NotExist if no group is joined.
+
+        This check is needed because leaving a group that was not joined would block the handle forever.
+        """
         if not self._handle:
             raise BadHandle(call)
         if self._group is None or self._left:

@@ -1,7 +1,7 @@
 """One exception for each error status of corosync's corotypes.h, and the only function that raises them by status.
 
-CsError is the root. Each subclass has the status, corosync's name for it, and its meaning. The texts of the meanings are ours,
-because corosync's cs_strerror does not know all statuses.
+CsError is the root. Each subclass defines a status code, corosync's name for that code, and a description. We write the
+descriptions ourselves, because corosync's cs_strerror does not cover all statuses.
 """
 
 OK = 1

@@ -46,9 +46,9 @@ class Library:
         self.inboxes: dict[int, Inbox] = {}
 
     def failed(self, kind: type[BaseException], failure: BaseException, traceback: TracebackType) -> None:
-        """Keep the exception of a callback until dispatch() has returned from C, because it must not pass through C frames.
+        """Save a callback's exception until dispatch() has returned from C. Exceptions must not propagate through C frames.
 
-        The inbox is found by the callback's first argument, so every callback must name it `handle`.
+        The inbox is looked up by the callback's first argument, so every callback must name that argument `handle`.
         """
         self.inboxes[traceback.tb_frame.f_locals["handle"]].failure = failure
 
@@ -56,10 +56,10 @@ class Library:
 class Handle:
     """One connection to corosync, and a context manager.
 
-    All calls except dispatch() wait for corosync's answer. If the corosync process is suspended, they wait without a timeout.
-    They raise the CsError of the status; TryAgain is not retried here. When corosync has ended, fileno() becomes readable and
-    every call raises LibraryUnavailable. Then close the handle and open a new one. Values that were not dispatched are lost.
-    After close() every call raises BadHandle.
+    All calls except dispatch() wait for corosync's answer. If the corosync process is suspended, they wait without a timeout. A
+    failed call raises the CsError subclass for its status code; TryAgain is not retried here. When corosync has ended, fileno()
+    becomes readable and every call raises LibraryUnavailable. Then close the handle and open a new one. Values that were not
+    dispatched are lost. After close() every call raises BadHandle.
 
     Several threads may call one handle: their calls run one after the other, because libqb does not lock its request queue. Two
     requests at the same time would overwrite each other there, and corosync aborts when it reads the result (seen on 3.1.7:
@@ -91,7 +91,7 @@ class Handle:
         """Close the connection. Never raises, even if it is already closed or corosync has ended."""
         handle, self._handle = self._handle, 0
         if handle:
-            self._alone(self._library.finalize, handle)  # its status only shows whether corosync still ran
+            self._alone(self._library.finalize, handle)  # the status is ignored: it only shows whether corosync was running
             del self._library.inboxes[handle]
 
     def __enter__(self) -> Self:
@@ -101,7 +101,7 @@ class Handle:
         self.close()
 
     def _call(self, function: Callable[[int, *Arguments], int], *arguments: *Arguments) -> None:
-        """Call the C `function` with this handle. Raises the CsError of its status."""
+        """Call the C `function` with this handle. If the function returns an error status, raise the matching CsError."""
         if not self._handle:
             raise BadHandle(function.__name__)
         check(function.__name__, self._alone(function, self._handle, *arguments))

@@ -1,6 +1,6 @@
 """Membership and quorum as corosync itself sees them (libquorum, model V1).
 
-Does not import typing, because `corolistener -l` imports this module if no daemon runs.
+`corolistener -l` imports this module if no daemon runs, and must start fast. So the module avoids the slow import of typing.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Quorum(Handle):
         self.type = Type(kind[0])
 
     def dispatch(self) -> list[Value]:
-        """Return the events since the last call, oldest first. Never blocks. Handle describes the errors."""
+        """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
         return self._dispatch()
 
     def getquorate(self) -> bool:
@@ -82,10 +82,10 @@ class Quorum(Handle):
         return bool(quorate[0])
 
     def trackstart(self, *, current: bool = True, changes: bool = True) -> None:
-        """Request values for dispatch(): the present state (`current`), and every later change (`changes`).
+        """Subscribe to events for dispatch(): the current state (`current`), and every later change (`changes`).
 
-        Each NodelistChanged comes before its QuorumChanged. Raises Exist if changes are tracked already. The present state is
-        sent even then.
+        Each NodelistChanged precedes the matching QuorumChanged. Raises Exist if changes are already tracked; corosync still
+        sends the current state in that case.
         """
         flags = (lib.CS_TRACK_CURRENT if current else 0) | (lib.CS_TRACK_CHANGES_ONLY if changes else 0)
         self._call(lib.quorum_trackstart, flags)

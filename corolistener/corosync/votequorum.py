@@ -34,7 +34,7 @@ class Flag(IntFlag):
 
 
 class NodeState(IntEnum):
-    """The state of a node in votequorum. UNKNOWN is the state of the quorum device, and replaces states that we do not know."""
+    """The state of a node in votequorum. UNKNOWN is used for the quorum device and for unrecognized state codes."""
 
     UNKNOWN = 0
     MEMBER = 1
@@ -43,9 +43,11 @@ class NodeState(IntEnum):
 
 
 class Info(NamedTuple):
-    """The result of getinfo(). Fields up to `expected_votes` describe the node, the next ones the cluster as this node sees it.
+    """The result of getinfo().
 
-    `flags` and `qdevice_name` are those of the node. `total_votes` includes `qdevice_votes` if the device casts them.
+    - `node`, `state`, `votes`, `expected_votes`, `flags` and `qdevice_name` describe the queried node.
+    - The other fields describe the cluster as the local node sees it.
+    - `total_votes` includes `qdevice_votes` if the quorum device casts its votes.
     """
 
     node: int
@@ -113,11 +115,11 @@ class VoteQuorum(Handle):
         super().__init__(_library, handle[0])
 
     def dispatch(self) -> list[Value]:
-        """Return the events since the last call, oldest first. Never blocks. Handle describes the errors."""
+        """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
         return self._dispatch()
 
     def getinfo(self, node: int) -> Info:
-        """Return the votes and state of `node`; 0 is this node. Raises NotExist for a node that it has never seen."""
+        """Return the votes and state of `node`; 0 is this node. Raises NotExist if votequorum has no record of the node."""
         info = ffi.new("struct votequorum_info *")
         self._call(lib.votequorum_getinfo, node, info)
         return Info(
@@ -145,7 +147,7 @@ class VoteQuorum(Handle):
         self._call(lib.votequorum_setvotes, node, votes)
 
     def trackstart(self, *, current: bool = True, changes: bool = True) -> None:
-        """Request values for dispatch(): the present state (`current`), and every later change (`changes`)."""
+        """Subscribe to events for dispatch(): the present state (`current`), and every later change (`changes`)."""
         flags = (lib.CS_TRACK_CURRENT if current else 0) | (lib.CS_TRACK_CHANGES_ONLY if changes else 0)
         self._call(lib.votequorum_trackstart, 0, flags)
 
@@ -154,27 +156,27 @@ class VoteQuorum(Handle):
         self._call(lib.votequorum_trackstop)
 
     def qdevice_register(self, name: str) -> None:
-        """Register a quorum device for this node. It is dead until the first poll. Raises Exist if another one is registered.
+        """Register a quorum device for this node. Raises Exist if a different device is already registered.
 
-        Its votes are counted only if `quorum.device.model` is configured. It does not belong to this connection: every program
-        that knows the name can poll and unregister it.
+        The device counts as dead until the first qdevice_poll(). Its votes are counted only if `quorum.device.model` is
+        configured. The registration is not tied to this connection: any program can poll or unregister the device by name.
         """
         self._call(lib.votequorum_qdevice_register, _device("votequorum_qdevice_register", name))
 
     def qdevice_unregister(self, name: str) -> None:
-        """Unregister the quorum device. Raises InvalidParam if it has another name, NotExist if there is none."""
+        """Unregister the quorum device. Raises InvalidParam if `name` is wrong, NotExist if no device is registered."""
         self._call(lib.votequorum_qdevice_unregister, _device("votequorum_qdevice_unregister", name))
 
     def qdevice_update(self, name: str, new_name: str) -> None:
-        """Rename the quorum device. Raises InvalidParam if it has another name, NotExist if there is none."""
+        """Rename the quorum device. Raises InvalidParam if `name` is wrong, NotExist if no device is registered."""
         call = "votequorum_qdevice_update"
         self._call(lib.votequorum_qdevice_update, _device(call, name), _device(call, new_name))
 
     def qdevice_poll(self, name: str, cast_vote: bool, ring: RingId) -> None:
         """Report that the device is alive, and whether it votes. Must be repeated within `quorum.device.timeout` ms.
 
-        `ring` must be that of the latest NodelistChanged, else MessageError is raised. Raises InvalidParam if the device has
-        another name, NotExist if there is none.
+        Raises MessageError if `ring` is not the ring id of the latest NodelistChanged, InvalidParam if `name` is wrong, and
+        NotExist if no device is registered.
         """
         ring_id = ffi.new("votequorum_ring_id_t *", {"nodeid": ring.node, "seq": ring.seq})
         self._call(lib.votequorum_qdevice_poll, _device("votequorum_qdevice_poll", name), cast_vote, ring_id[0])

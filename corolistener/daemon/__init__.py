@@ -1,1 +1,1 @@
-"""Connects the core to asyncio, settings, control sockets, log and systemd. It decides nothing."""
+"""Connects the core to asyncio, the settings, the control sockets, the log and systemd. The core makes all decisions."""

@@ -11,7 +11,7 @@ from corolistener.wire.control.arguments import one_line, shown, yes_in
 
 
 class Veto(NamedTuple):
-    """A program that is against the shutdown, or did not answer."""
+    """A local program that voted against the shutdown of this node, or did not vote in time."""
 
     name: str
     pid: int
@@ -22,12 +22,12 @@ class Veto(NamedTuple):
 
 
 class Ballot:
-    """Holds one vote at a time, and answers the request `reply-shutdown`."""
+    """Runs the vote of local programs on a shutdown, one vote at a time, and handles the `reply-shutdown` request."""
 
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
         self._question: Frame = {}
-        """The event of the open vote; empty if no vote is open."""
+        """The TRY_SHUTDOWN event of the vote in progress; empty if no vote is in progress."""
         self._deadline_ms = 0
         self._awaited: list[Session] = []
         self._vetoes: list[Veto] = []
@@ -37,7 +37,7 @@ class Ballot:
         sessions.on_close.append(self._answered)
 
     async def hold(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
-        """Ask all voters and return the vetoes. The first veto ends the vote, unless it is `forced`."""
+        """Ask all voters and return their vetoes. The first veto ends the vote, unless the shutdown is `forced`."""
         self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
         self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.voters(), []
         try:
@@ -55,7 +55,7 @@ class Ballot:
             self._question, self._awaited = {}, []
 
     def cancel(self, reason: str) -> None:
-        """Announce that the shutdown does not happen. corosync does not do that for its trackers."""
+        """Notify subscribers that the shutdown is cancelled. corosync sends no such notice to its own shutdown trackers."""
         self._sessions.publish({"event": "SHUTDOWN_CANCELLED", "reason": reason})
 
     def _subscribed(self, session: Session) -> None:

@@ -63,7 +63,10 @@ class Barriers:
         self._ring.put(Entry(reached, partial(self._end, reached)))
 
     def _open(self, reached: Reached) -> asyncio.Future[End] | None:
-        """Return the future of this request if it still waits. A later request may use the same name."""
+        """Return the future of the barrier request `reached`, or None if that request is no longer waiting.
+
+        The whole request is compared, because a later request may reuse the barrier name.
+        """
         found = self._waiting.get(reached.name)
         return found[1] if found is not None and found[0] == reached and not found[1].done() else None
 
@@ -78,9 +81,9 @@ class Barriers:
             self._send(outcome)
 
     def changed(self, old: Outlook, new: Outlook) -> None:
-        """Fail the waiting requests if corosync or a member is lost, or if this node is disallowed.
+        """Fail the waiting barrier requests if corosync or a member is lost, or if this node is disallowed.
 
-        The CPG group does not end all of these waits, because a daemon that hangs or is disallowed stays in the group.
+        Watching the CPG group is not enough, because a daemon that hangs or is disallowed stays in the group.
         """
         lost = (set(old.members) - set(new.members)) & self._ring.table.members
         for reached, _ in self._waiting.values():

@@ -1,6 +1,6 @@
 """Limits the resources of clients: connections, time of the event loop, memory and log lines (docs/safety.md, rule 6).
 
-There are three classes of clients. Each has a budget of its own, so no class waits behind another one.
+There are three classes of clients. Each class has its own budget, so one class cannot starve another.
 """
 
 import json
@@ -30,9 +30,9 @@ class Limits(NamedTuple):
     unread: int
     """Maximum number of unsent bytes for one client."""
     held: int
-    """Maximum number of bytes in the buffers of all clients. An answer that clients share counts once."""
+    """Maximum total bytes in the buffers of all clients. An answer that is queued for several clients is counted only once."""
     evicts: bool = False
-    """Whether a new connection replaces an idle one if there is no room."""
+    """Whether an idle connection is closed to make room for a new connection when the connection limit is reached."""
 
 
 ADMINS = Limits(128, 128, 1.0, MOST, 32 * MIB, 128 * MIB)
@@ -40,14 +40,14 @@ ADMINS = Limits(128, 128, 1.0, MOST, 32 * MIB, 128 * MIB)
 PROGRAMS = Limits(2048, 2048, 0.25, CLIENT_MOST, 32 * MIB, 64 * MIB)
 """The limits for root on the client socket."""
 READERS = Limits(2048, 1280, 0.1, CLIENT_MOST, 8 * MIB, 16 * MIB, evicts=True)
-"""The limits for all other users."""
+"""The limits for unprivileged users."""
 PIECE_COST = 200
-"""Bytes of memory that a queued piece needs besides its content."""
+"""Memory overhead in bytes of each piece of data in an output queue."""
 NOTE_S = 10.0
 """Minimum seconds between two log lines with the same code and class of clients. A line shows how often the code occurred."""
 SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
 SHARED = ("status", "vms", "plan")
-"""Verbs for which all readers get the same answer within SNAPSHOT_S."""
+"""Verbs whose answers are cached for SNAPSHOT_S seconds and shared between all unprivileged clients."""
 
 
 class Client(Protocol):
@@ -64,19 +64,24 @@ class Client(Protocol):
 
 
 class Budget:
-    """All connections of one class. `note` writes to the log. `held`: the bytes in their buffers."""
+    """Tracks the connections of one class of clients, and enforces the limits of that class.
+
+    - `note`: a callback that writes to the log.
+    - `held`: the total number of bytes in the buffers of these connections.
+    """
 
     def __init__(self, limits: Limits, note: Callable[[str, dict[str, str]], None]) -> None:
         self.limits, self._note = limits, note
         self.turns = Turns(limits.share)
         self.held = 0
         self._here: dict[Client, None] = {}
-        """All clients. The first has been silent for longest."""
+        """All clients, with the least recently active client first."""
         self._behind: dict[Client, None] = {}
-        """The clients with data in a buffer, in the same order."""
+        """The clients that have buffered data, with the least recently active client first."""
         self._users: Counter[int] = Counter()
         self._sharers: Counter[int] = Counter()
-        """The number of queues that contain each unsent bytes object, by the id of the object."""
+        """Reference counts: maps the id() of each unsent bytes object to the number of output queues that contain the
+        object."""
         self._told: dict[str, tuple[float, int]] = {}
         """For each code: the time of its last log line, and how often the code has occurred since then."""
 
@@ -91,7 +96,7 @@ class Budget:
         self._note(code, {**fields, "times": str(times + 1)} if times else fields)
 
     def admit(self, client: Client) -> bool:
-        """Add a client; False if there is no room."""
+        """Add a client. Return False if the connection limit is reached and no idle client can be evicted."""
         own_full = self._users[client.uid] >= self.limits.places_each
         if own_full or len(self._here) >= self.limits.places:
             among = (other for other in self._here if not own_full or other.uid == client.uid)
@@ -111,20 +116,21 @@ class Budget:
         self._users[client.uid] -= 1
 
     def active(self, client: Client) -> None:
-        """Record that a client has sent a whole frame, or has read."""
+        """Mark a client as recently active: it has sent a complete frame, or has read from its socket."""
         for order in (self._here, self._behind):
             if client in order:
                 order[client] = order.pop(client)
 
     def count(self, data: bytes, sign: int) -> None:
-        """Record that a queue has taken (`sign` 1) or released (-1) these bytes."""
+        """Update the memory usage after `data` was added to an output queue (`sign` is 1) or removed (`sign` is -1)."""
         before = self._sharers.pop(id(data), 0)
         if after := before + sign:
             self._sharers[id(data)] = after
         self.held += sign * (PIECE_COST + (0 if before and after else len(data)))
 
     def check(self, client: Client, behind: bool) -> None:
-        """Record whether a client has data in a buffer. Disconnect the slowest clients while all buffers are too large."""
+        """Record whether a client has buffered data, then disconnect the slowest clients until the total is within the
+        limit."""
         if behind:
             self._behind[client] = None
         else:

@@ -7,7 +7,7 @@ INFO, WARNING, ERROR, CRITICAL = logging.INFO, logging.WARNING, logging.ERROR, l
 
 
 class Entry(NamedTuple):
-    """`severity` is a level of `logging`. Every entry above INFO has a `remedy`."""
+    """The description of one log code. `severity` is a `logging` level. Every entry above INFO has a `remedy`."""
 
     severity: int
     meaning: str

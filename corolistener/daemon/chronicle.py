@@ -1,10 +1,11 @@
 """Records data that is not in the log: the core's actions, the state of nodes and VMs, and the start and end of incidents.
 
-These entries have the severity DEBUG, so only the store gets them. During a step, this module only collects data. It writes the
-entries later, so that a takeover does not wait.
+These entries have the severity DEBUG, so they go only to the event store. During a step of the core, this module only collects
+data. The entries are written later, so that writing does not delay a takeover.
 
-An incident begins when a node is lost, or when this node loses its lease. Its id is the epoch of the last primary view before
-that: all members of this view know it, on both sides of a partition, so they need no message to agree.
+An incident begins when a node is lost, or when this node loses its lease. The incident id is the epoch of the last primary view
+before the loss. All members of that view have the same epoch, so both sides of a partition choose the same id without
+exchanging messages.
 """
 
 import json
@@ -27,20 +28,23 @@ from corolistener.wire.control.vms import vms_frame
 
 Frame = dict[str, Any]
 PAGE = 50
-"""How many VMs are compared without a pause."""
+"""The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
 FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
-"""The fields of actions that are stored. Others can contain secrets or whole files."""
+"""The action fields that are saved in the event store. Other fields are omitted because they can contain secrets or files."""
 
 
 class Write(Protocol):
-    """Writes an entry about this instant (ms since the boot) in this ring."""
+    """A callback that writes a history entry, stamped with the time `instant` (ms since boot) and the id of the ring."""
 
     def __call__(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None: ...
 
 
 @dataclass(slots=True)
 class Loss:
-    """Nodes that were lost together, or the end of this node's lease. `heard`: the instant of their last message."""
+    """The loss of one or more nodes at the same time, or the expiry of this node's lease.
+
+    `heard` is the time of the last message from the node that went silent first.
+    """
 
     incident: str
     at: int
@@ -53,8 +57,12 @@ class Loss:
 
 @dataclass(slots=True)
 class Incident:
-    """An incident that is not over. `first`, `last`: the ids of its first and last loss. `leased`: this node kept its lease.
-    `vms`: the VMs that do not run again yet."""
+    """An ongoing incident.
+
+    - `first`, `last`: the ids of the first and the latest loss in the incident.
+    - `leased`: True if this node has kept its lease.
+    - `vms`: the affected VMs that are not running again yet.
+    """
 
     first: str
     last: str
@@ -75,10 +83,11 @@ class Chronicle:
         self._loss: Loss | None = None
         self._incident: Incident | None = None
         self._answers: dict[object, int] = {}
-        """Hash of the last answer about each VM (by name), each node (by id) and the cluster (None)."""
+        """Hash of the last recorded state of each VM, each node and the cluster. The key is the VM name, the node id or
+        None."""
 
     def stepped(self, step: Entry) -> bool:
-        """Remember a step of the core. Return whether `flush` and `survey` may have something to write."""
+        """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
         event = step.event
         if isinstance(event, Delivered):
             self._heard[event.sender] = step.now
@@ -113,7 +122,7 @@ class Chronicle:
             loss.master = node if fields["master"] == "True" else loss.master
 
     def flush(self) -> None:
-        """Write the actions and the loss since the last call."""
+        """Write the actions and any loss of nodes or of the lease that were collected since the last call."""
         actions, self._actions, loss, self._loss = self._actions, [], self._loss, None
         if loss is not None:
             self._lost(loss)
@@ -123,7 +132,8 @@ class Chronicle:
     def _lost(self, loss: Loss) -> None:
         status, ring, incident = self._status(), self._core.ring, self._incident
         leased = loss.leased and status["quorate"] and status["lease"]["valid"]
-        # A node that was cut off does not know whether the other nodes are still in the same incident.
+        # If this node was cut off, the other nodes may have closed the incident meanwhile. So a loss in a later epoch starts a
+        # new incident.
         if incident is None or not (incident.leased or incident.last == loss.incident):
             incident = self._incident = Incident(loss.incident, loss.incident, loss.heard, leased)
         incident.last, incident.leased = loss.incident, leased
@@ -169,14 +179,21 @@ class Chronicle:
             self._say(code, **fields, answer=text)
 
     def _back(self, name: str, node: object, state: str, status: Frame) -> None:
-        """Stop waiting for a VM. Only a node that was never cut off knows when the VM came back."""
+        """Remove a VM from the list of VMs that the incident is waiting for.
+
+        The recovery is recorded only if this node was never cut off, because otherwise the time of recovery is unknown.
+        """
         if self._incident is not None and name in self._incident.vms and status["lease"]["valid"]:
             self._incident.vms.remove(name)
             if self._incident.leased:
                 self._say("incident-vm", vm=name, node=node, state=state)
 
     def _end(self, known: set[Any]) -> None:
-        """End the incident if its VMs run and there is a master. Only the master knows whether it serves."""
+        """Close the incident if all affected VMs are running again and there is a master.
+
+        The master also waits until its takeover is complete. Slaves skip that check, because they cannot see the master's
+        phase.
+        """
         if (incident := self._incident) is None:
             return
         status = self._status()

@@ -1,4 +1,4 @@
-"""The only clock of the daemon: CLOCK_BOOTTIME in ms. It includes sleep (docs/safety.md, "What is assumed")."""
+"""The daemon's only clock: CLOCK_BOOTTIME in ms, which also runs during system suspend (docs/safety.md, "What is assumed")."""
 
 import time
 from pathlib import Path
@@ -7,10 +7,10 @@ from corolistener.ids import Instant
 
 
 def now() -> Instant:
-    """Return the milliseconds since this machine booted, including sleep."""
+    """Return the milliseconds since this machine booted, including time spent in system suspend."""
     return Instant(time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000)
 
 
 def boot_id() -> str:
-    """Return the id of this boot. `now` can only be compared within one boot."""
+    """Return the id of the current boot. Values of `now()` are comparable only within the same boot."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()

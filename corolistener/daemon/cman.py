@@ -9,7 +9,10 @@ from corolistener.daemon.votes import VoteRequests
 
 
 def serve(operators: Operators, sessions: Sessions) -> Shutdown:
-    """Register these requests, and return the `Shutdown`. The caller must run its tracker and await its `finished()`."""
+    """Register the requests that replace cman_tool, and return the `Shutdown` object.
+
+    The caller must run `Shutdown.tracker` and await `Shutdown.finished()`.
+    """
     node = operators.node
     shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change))
     RosterRequests(node, sessions, node.config_file.versions.read, shutdown.begun)

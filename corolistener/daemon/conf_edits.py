@@ -1,7 +1,7 @@
-"""Reports edits of corosync.conf that were made by hand: they are on this node only, and are not in force.
+"""Reports manual edits of corosync.conf. Such an edit exists only on this node and is not in effect.
 
-`config push` is the way to change all nodes. Nothing here spreads an edit. When another node changes corosync.conf, the
-edited file is replaced and kept beside it.
+This module never distributes an edit: operators use `config push` to change the file on all nodes. When another node changes
+corosync.conf, the edited file is replaced, and a backup is kept in the same directory.
 """
 
 import asyncio
@@ -23,9 +23,10 @@ SETTLE_S = 0.1
 
 
 async def read(node: Node, path: str) -> Cluster:
-    """Return the facts of corosync.conf for the core. An edited file is only reported.
+    """Read corosync.conf and return the facts that the core needs.
 
-    If another file is installed during the read, the read is repeated.
+    If the file was edited by hand, log a warning and return the core's current facts instead. If a new version is installed
+    during the read, read the file again.
     """
     files = node.core.files
     while True:
@@ -45,7 +46,10 @@ async def read(node: Node, path: str) -> Cluster:
 
 
 async def watch(node: Node) -> None:
-    """Report an edit within a second, and report when an edited file is replaced. Record rollbacks. Runs until cancelled."""
+    """Watch corosync.conf until cancelled.
+
+    Logs a manual edit within a second, logs when an edited file is replaced, and saves rollbacks to disk.
+    """
     file = node.config_file
     file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
     with contextlib.suppress(ConfigError):
@@ -64,7 +68,10 @@ async def watch(node: Node) -> None:
 
 
 async def _look(node: Node) -> None:
-    """Cache the text of corosync.conf if the core knows this file. Otherwise save the cached text and report the edit."""
+    """Cache the text of corosync.conf if the file is the version that the core expects.
+
+    Otherwise the file was edited by hand: save the previously cached text to disk, and log the edit.
+    """
     versions, files = node.config_file.versions, node.core.files
     with contextlib.suppress(ConfigError):
         found, text = await detached(versions.load)
@@ -73,27 +80,27 @@ async def _look(node: Node) -> None:
         if found.id == files().own.id:
             versions.in_force = text
             return
-    with contextlib.suppress(EffectError):  # the next change tries again, and reports the error
+    with contextlib.suppress(EffectError):  # the next configuration change retries the save and reports any error
         await detached(versions.keep_in_force)
     if files().agreed:
         await read(node, str(versions.path))
 
 
 async def _record_rollback(node: Node) -> None:
-    """Write the core's last rollback to the disk, because the core forgets it with the next one and when the daemon ends."""
+    """Save the last rollback of corosync.conf to disk, because the core keeps only the latest rollback, and only in memory."""
     file, last = node.config_file, node.status().rolled_back
     if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
         return
     if last.lost and node.core.files().in_force.version <= last.version:
-        return  # the master's change is not committed yet
+        return  # the master's rollback is not committed yet
     undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
-    with contextlib.suppress(EffectError):  # the rollback is also in the log
+    with contextlib.suppress(EffectError):  # a failed write is acceptable, because the rollback is also in the log
         await detached(partial(file.versions.record, undone))
         file.undone = undone
 
 
 def _stamp(path: str) -> tuple[int, ...]:
-    """Return values that change with the file; () if it does not exist."""
+    """Return the file's modification time, size and inode, for detecting changes; () if the file does not exist."""
     try:
         look = os.stat(path)
     except OSError:

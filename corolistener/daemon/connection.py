@@ -1,7 +1,7 @@
 """The connection of one client to a control socket.
 
-The connection reads and writes only in its time slices (daemon/budgets). So it uses no asyncio transport: a transport reads
-whenever data arrives, and copies every unsent answer.
+A connection must read and write only during its time slices (daemon/budgets). An asyncio transport is not used, because a
+transport reads whenever data arrives, and also copies every unsent answer.
 """
 
 import asyncio
@@ -25,15 +25,20 @@ REQUESTS = 16
 """Maximum unanswered requests of one connection; further ones are answered with `busy`."""
 READ = 64 * 1024
 TURN_S = 0.001
-"""Maximum seconds for which one time slice reads messages for ports. A request ends the time slice."""
+"""Maximum seconds that a connection spends reading port messages in one time slice. Reading a request ends the slice early."""
 PIECES = 256
-"""Maximum pieces in one write."""
+"""Maximum number of queued buffers that are passed to one sendmsg() call."""
 KERNEL_BUFFER = 64 * 1024
-"""SO_SNDBUF in bytes. It is less than Linux allows, so that there is room for a last frame to a slow client."""
+"""The socket's send buffer size (SO_SNDBUF) in bytes. The value is below the Linux maximum, so that the buffer can be enlarged
+to send one final frame to a slow client."""
 
 
 class _Piece(NamedTuple):
-    """Bytes that are queued for the client. `last`: they end a frame. `answer`: they end an answer."""
+    """A chunk of bytes in the output queue of a client.
+
+    - `last`: True if the chunk is the end of a frame.
+    - `answer`: True if the chunk is the end of an answer to a request.
+    """
 
     data: bytes
     last: bool = True
@@ -41,7 +46,10 @@ class _Piece(NamedTuple):
 
 
 class Connection:
-    """Owns a non-blocking socket. `answer` returns the JSON of a good answer, or raises CorolistenerError."""
+    """Serves one client on a non-blocking socket, which this object owns.
+
+    The callback `answer` handles a request: it returns the result as JSON, or raises CorolistenerError.
+    """
 
     def __init__(
         self, own: socket.socket, peer: Peer, budget: Budget, sessions: Sessions, answer: Callable[[Request], Awaitable[bytes]]
@@ -51,10 +59,10 @@ class Connection:
         self.uid, self.session = peer.uid, Session(peer, self._push, self._wake)
         self._decoder = Decoder(budget.limits.frame)
         self._tasks: dict[asyncio.Task[None], int] = {}
-        """The unanswered requests, and their ids."""
+        """Maps the task of each pending request to the request id."""
         self._unsent: deque[_Piece] = deque()
         self._offset = 0
-        """Bytes of the first unsent piece that are written."""
+        """The number of bytes of the first queued piece that were already written to the socket."""
         self._unsent_bytes = self._unsent_answers = self._input_bytes = 0
         self._ignored = 0
         """The number of events and progress reports that were queued since the client last read anything."""
@@ -81,7 +89,8 @@ class Connection:
         if self._ending:
             if not self._tasks and not self._unsent:
                 self.hang_up()
-        elif not self._reading and not self._unsent_answers:  # a client gets no further answer before it has read the last one
+        elif not self._reading and not self._unsent_answers:
+            # Backpressure: read the next request only after all queued answers have been sent.
             self._read()
         self._account()
 
@@ -196,7 +205,7 @@ class Connection:
         self._watch_pace(1)
 
     def _push(self, event: Frame) -> None:
-        body = msgspec.json.encode(event)  # writes bytes as base64, and is fast enough for a thousand subscribers
+        body = msgspec.json.encode(event)  # msgspec encodes bytes as base64, and is fast enough for a thousand subscribers
         self._queue(_Piece(LENGTH.pack(len(body)) + body))
         if not self._blocked:
             self._wake()
@@ -222,7 +231,7 @@ class Connection:
             self._offset += self._socket.sendmsg(pieces, (), socket.MSG_NOSIGNAL)
         except BlockingIOError:
             pass
-        except OSError:  # the client has ended, but its last messages may still be in the socket
+        except OSError:  # the client has disconnected; keep reading, because its last messages may still be in the socket
             self._gone, self._offset = True, self._unsent_bytes
         while self._unsent and self._offset >= len(self._unsent[0].data):
             self._offset -= len(self._unsent[0].data)
@@ -240,7 +249,7 @@ class Connection:
         self._wake()
 
     def _watch_pace(self, events: int) -> None:
-        """Warn a client that is half way to a limit, and disconnect it at the limit."""
+        """Warn the client when its unread output exceeds half of the limit, and disconnect the client above the limit."""
         if self._blocked:
             self._ignored += events
         used = max(self._ignored / QUEUED, self._unsent_bytes / self._budget.limits.unread)
@@ -253,7 +262,7 @@ class Connection:
             self._account()
 
     def _tell_slow(self, final: bool) -> int:
-        """Put the event SLOW right after the frame that is being written. Returns its place in the queue."""
+        """Queue a SLOW event right after the frame that is being written. Return the event's index in the queue."""
         piece = _Piece(encode({"event": "SLOW", "final": final}))
         place = next((at + 1 for at, each in enumerate(self._unsent) if each.last), 0)
         self._unsent.insert(place, piece)
@@ -261,7 +270,7 @@ class Connection:
         return place
 
     def drop_slow(self) -> None:
-        """Disconnect a client that does not read. The last frame in its socket gives the reason."""
+        """Disconnect a client that reads too slowly, after sending a final SLOW event as the reason."""
         if self.session.closed:
             return
         self._tell("control-slow", name=self.session.name, unread_bytes=str(self._unsent_bytes))
@@ -284,7 +293,7 @@ class Connection:
         self._loop.remove_reader(self._socket.fileno())
         self._loop.remove_writer(self._socket.fileno())
         self._socket.close()
-        self._decoder = Decoder()  # frees the input now: this object lives until the garbage collector finds it
+        self._decoder = Decoder()  # free the input buffer now, without waiting for this connection to be garbage-collected
         self._budget.held -= self._input_bytes
         self._budget.forget(self)
         for task in self._tasks:

@@ -1,7 +1,7 @@
-"""The server of the two control sockets in the run directory. It enforces permissions and limits.
+"""The server for the two control sockets in the run directory. It enforces permissions and limits.
 
-It decides nothing: it passes every request to the module that has registered its verb, else to the `Handler`. A client can
-end only its own connection.
+The server makes no decisions. Each request goes to the module that has registered the request's verb, or otherwise to the
+`Handler`. A misbehaving client can break only its own connection.
 """
 
 import asyncio
@@ -30,24 +30,30 @@ Frame = dict[str, Any]
 
 BACKLOG = 128
 ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
-"""Minimum pause after each connection to the client socket, and the pause after a failed accept, in seconds. The first pause
-limits a flood of connections to a tenth of the loop's time. It does not delay the admin socket."""
+"""Pauses of the accept loop, in seconds.
+
+- ACCEPT_REST_S: the minimum pause after accepting a connection on the client socket. Pausing limits a flood of connections to a
+  tenth of the event loop's time. The admin socket has no such pause.
+- ACCEPT_FAILED_S: the pause after a failed accept.
+"""
 OWN_DESCRIPTORS = 1024
-"""Connections to the client socket get descriptors from this number on. So they cannot use up the descriptors that the ledger
-needs, and libraries that call select() still get numbers that it accepts."""
+"""The lowest file descriptor number for connections to the client socket. Lower numbers are reserved for the daemon, so that
+clients cannot use up the descriptors that the ledger needs, and so that libraries get descriptors low enough for select()."""
 NOT_LOGGED = ("quorum-device", "quorum-device-poll")
 """Admin requests that are not logged, because a program repeats them every few seconds."""
 FULL = encode({"id": None, "error": {"code": "full", "text": "too many connections; `corolistener services` lists them"}})
 PEERCRED = struct.Struct("iII")
 PRIVATE = ".control"
-"""A directory that only root can enter. A socket gets its owner and mode there, before clients can reach it."""
+"""A staging directory that only root can enter. Each socket is created there and moved into place after its owner and mode are
+set, so that no client can connect too early."""
 
 
 class Handler(Protocol):
     """Answers the requests of clients.
 
-    `request` gets the permitted requests that no module has registered, except `status`. To refuse one, it raises a
-    CorolistenerError. It is cancelled when the client disconnects. `note` writes to the log.
+    - `request` handles all permitted requests that no module has registered, except `status`. The method rejects a request by
+      raising CorolistenerError, and is cancelled when the client disconnects.
+    - `note` writes to the log.
     """
 
     def status(self) -> dict[str, Any]: ...
@@ -60,10 +66,13 @@ class Handler(Protocol):
 
 
 class ControlServer:
-    """Serves both sockets from start() to close(). `group` is the name of the group that may read, "" for only root."""
+    """Serves the client socket and the admin socket from start() until close().
+
+    `group` is the Unix group that may use the client socket. If `group` is "", only root has access.
+    """
 
     def __init__(self, run_dir: str, group: str, handler: Handler) -> None:
-        """Raises ConfigError if there is no such group."""
+        """Raises ConfigError if the Unix group `group` does not exist."""
         self._directory, self._gid, self.handler = Path(run_dir), group_id(group), handler
         self._listeners: list[asyncio.Task[None]] = []
         self._made: dict[Path, tuple[int, int]] = {}
@@ -109,7 +118,10 @@ class ControlServer:
                     await asyncio.sleep(rest if name == CLIENT else 0)
 
     def _admit(self, ours: socket.socket, name: str) -> None:
-        """Serve a new connection, or close it if its class has no room. Raises OSError without a free descriptor."""
+        """Serve a new connection, or close it if the connection limit for this class of clients is reached.
+
+        Raises OSError if no file descriptor is available.
+        """
         if name == CLIENT:
             with ours as low:
                 ours = socket.socket(fileno=fcntl.fcntl(low, fcntl.F_DUPFD_CLOEXEC, self._first_descriptor))
@@ -125,7 +137,10 @@ class ControlServer:
                 ours.send(FULL, socket.MSG_NOSIGNAL)
 
     def _bind(self, path: Path, mode: int) -> socket.socket:
-        """Return a listening socket. Its file replaces a stale one at `path`, and has its final owner and mode at once."""
+        """Return a socket that listens at `path`, replacing any stale socket file.
+
+        The new file appears atomically, with its final owner and mode.
+        """
         private = self._directory / PRIVATE
         shutil.rmtree(private, ignore_errors=True)
         private.mkdir(mode=0o700)
@@ -191,7 +206,10 @@ class ControlServer:
 
 
 def _allow_descriptors() -> int:
-    """Raise the limit of open files for all connections, as far as permitted, and return it. systemd's default is 1024."""
+    """Raise the open-file limit to fit all connections, up to the hard limit, and return the new limit.
+
+    systemd's default limit of 1024 is too low.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     soft = max(soft, min(hard, OWN_DESCRIPTORS + PROGRAMS.places + READERS.places + 1))
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
@@ -204,7 +222,7 @@ def somebody_listens(path: Path) -> bool:
         probe.setblocking(False)
         try:
             probe.connect(str(path))
-        except BlockingIOError:  # its backlog is full: a busy process listens there
+        except BlockingIOError:  # the listen backlog is full, so a process is listening but busy
             return True
         except OSError:
             return False

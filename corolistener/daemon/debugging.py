@@ -51,7 +51,10 @@ class Debugging:
             self._node.log.say("event-published", event=event)
 
     async def _trace(self) -> None:
-        """Log the steps that had more than routine actions. They are read from the journal later, so no step waits for this."""
+        """Log each step of the core that did more than send a heartbeat or feed the watchdog.
+
+        The steps are read from the journal afterwards, so logging never delays a step.
+        """
         pump = self._node.pump
         seen = pump.steps
         while self._levels["core"] == logging.DEBUG:

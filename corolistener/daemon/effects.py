@@ -15,7 +15,7 @@ Perform = Callable[[Any], Awaitable[Outcome]]
 
 
 class AsyncEffect:
-    """An effect of one lane. `kick` runs the pump after an outcome was posted."""
+    """Runs the actions of one lane as asyncio tasks. The callback `kick` runs the pump after an outcome has been posted."""
 
     def __init__(self, perform: Perform, kick: Callable[[], None], log: Log) -> None:
         self._perform, self._kick, self._log = perform, kick, log

@@ -1,7 +1,8 @@
-"""Keeps the list of managed VMs that libvirt's hook reads, and detects whether libvirt calls the hook.
+"""Maintains the list of managed VMs for the libvirt hook, and detects whether libvirt calls the hook.
 
-The hook looks into this list of names, UUIDs and writable disks (effects/managed_list) before it asks the daemon. It must ask
-about every start that this daemon orders. If it does not ask, the hook is missing, or libvirtd has not looked for it yet.
+The list contains names, UUIDs and writable disks (effects/managed_list). The hook checks the list before it asks the daemon
+whether a VM may start. So every VM start by this daemon must cause a request from the hook. If no request arrives, the hook is
+not installed, or libvirtd has not detected the hook yet.
 """
 
 import asyncio
@@ -21,13 +22,16 @@ from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
 Key = tuple[str, str]
-"""UUID and definition of a VM. The VM's lines in the list change only if one of them changes."""
+"""The UUID and the definition of a VM. The VM's entries in the list of managed VMs change only when this pair changes."""
 AGAIN_S = 1.0
 """Seconds until the next attempt to read a definition that was missing."""
 
 
 class Guarded:
-    """The list of managed VMs, and the state of the hook. `text` reads a definition; it blocks, and raises EffectError."""
+    """Maintains the list of managed VMs, and tracks whether libvirt calls the hook.
+
+    `text` is a blocking callback that reads a VM definition and can raise EffectError.
+    """
 
     def __init__(self, state: Path, text: Callable[[VmName, str], bytes], log: Log) -> None:
         self.silent: bool | None = None
@@ -47,10 +51,10 @@ class Guarded:
         """Accept no more writes. Pending writes are still completed."""
         self._thread.shutdown(wait=False)
 
-    # -- the list
+    # -- the list of managed VMs
 
     def tell(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
-        """Write the list if it has changed. `version` is the version of the ledger that contains these rows."""
+        """Write the list of managed VMs if it has changed. `version` is the ledger version that `rows` come from."""
         loop = asyncio.get_running_loop()
         unread = self._unread and loop.time() >= self._again
         if version == self._told and self._wanted is not None and not unread:
@@ -85,16 +89,22 @@ class Guarded:
             self._complained = error.why
 
     def _read(self, name: VmName, definition: str) -> tuple[str, ...] | None:
-        """Return the VM's writable disks, or None if the definition cannot be read: it may arrive after its ledger row."""
+        """Return the VM's writable disks, or None if the VM's definition cannot be read.
+
+        A definition can be missing temporarily, because it may reach this node later than the VM's ledger row.
+        """
         try:
             return writable(self._text(name, definition)) if definition else ()
         except (EffectError, ParseError):
             return None
 
-    # -- the hook
+    # -- the libvirt hook
 
     def asked(self, name: VmName) -> None:
-        """Record a request of the hook, which proves that libvirt calls the hook. Rewrite the list if it was deleted."""
+        """Record a request from the libvirt hook, which proves that libvirt calls the hook.
+
+        If the file with the list of managed VMs was deleted, make the next `tell` write the file again.
+        """
         self._unasked.discard(name)
         self.silent = False
         if self._wanted is not None and not Path(self._state, managed_list.NAME).is_file():

@@ -21,11 +21,11 @@ from corolistener.ids import NodeId
 CLOSE_S = 1.0
 """Seconds that a stopping daemon waits for the disk. This time is short, because a restart must take less than restart_ms."""
 AFTER_S = 0.1
-"""Seconds between a step of the core and the writing of its history. By then, a new master has the cloud IP."""
+"""Delay in seconds before the history of a core step is written. The delay lets a new master take the cloud IP first."""
 REST = 20
 """Ratio of the chronicle's sleep time to its work time. So the chronicle uses at most 5 % of the event loop's time."""
 INTAKE = "events"
-"""Name of the file in the run directory (effects/store/intake)."""
+"""Name of the file in the run directory that buffers events for the store (effects/store/intake)."""
 
 
 class History:

@@ -1,6 +1,7 @@
-"""Keeps the last used `[vms] uri` for a node that has VMs in the ledger, if the settings no longer name a uri.
+"""Falls back to the last used `[vms] uri` if the setting was removed while the ledger still places VMs on this node.
 
-Without a hypervisor the node sees none of its VMs, so its report that nothing runs here is worthless (safety.md, rule 2).
+Without a hypervisor connection, the node could not see its VMs and could falsely report that none are running (safety.md, rule
+2).
 """
 
 from dataclasses import replace
@@ -16,9 +17,9 @@ FILE = "uri"
 
 
 def with_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
-    """Return the settings, with the last used uri if they name none and this node has VMs in the ledger.
+    """Return the settings, with the last used `[vms] uri` filled in if the URI is unset and the ledger places VMs on this node.
 
-    Raises ConfigError if no such uri is known, because the daemon must not start then.
+    Raises ConfigError if the fallback is needed but no URI was saved, because the daemon must not start without seeing its VMs.
     """
     path = Path(settings.paths.state, FILE)
     if settings.vms.uri:
@@ -36,7 +37,10 @@ def with_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
 
 
 def _here(settings: Settings, me: NodeId, log: Log) -> list[str]:
-    """Return the VMs that the stored ledger places on this node. `Node.open` reports a ledger that cannot be read."""
+    """Return the VMs that the stored ledger places on this node.
+
+    If the ledger cannot be read, return an empty list; `Node.open` reports that error later.
+    """
     file = LedgerFile(Path(settings.paths.state))
     try:
         recalled = file.recall()

@@ -21,8 +21,12 @@ OPTION_FORM = re.compile(r"[A-Za-z0-9_-]+")
 
 
 class Kind(NamedTuple):
-    """A kind of value. `expected` completes the error text "expected ...". `accept` returns the value to keep, or raises
-    ValueError. `secret`: the value must never be shown."""
+    """A type of value in the settings file.
+
+    - `expected`: the description that follows "expected" in error messages.
+    - `accept`: validates a value and returns it in normalized form, or raises ValueError.
+    - `secret`: True if the value must never be shown.
+    """
 
     expected: str
     accept: Callable[[object], object]
@@ -64,7 +68,7 @@ def _device(value: object) -> str:
 
 
 def _mask(value: object) -> str:
-    """Return a prefix length or a dotted mask as text. A later check shows whether it fits the address."""
+    """Return a prefix length or a dotted netmask as text. Whether the mask suits the cloud IP is checked later."""
     if type(value) is int:
         value = str(value)
     prefix_length(_text(value), 6 if str(value).isdigit() else 4)
@@ -159,7 +163,8 @@ def _storage(value: object) -> str:
 
 
 def _store(value: object) -> str:
-    """Return the URL of a store. A password is refused, because the settings must not contain it."""
+    """Validate and return the URL of the event store. A URL with a password is rejected, to keep that password out of the
+    settings."""
     url = _text(value)
     if url == OFF:
         return url
@@ -200,7 +205,7 @@ def whole(least: int, most: int, unit: str = "") -> Kind:
 
 
 def seconds(least: float, most: float) -> Kind:
-    """Return the kind that accepts a duration in seconds, also with a fraction."""
+    """Return the kind that accepts a duration in seconds. Fractions are allowed."""
 
     def accept(value: object) -> float:
         if type(value) not in (int, float) or not least <= float(str(value)) <= most:

@@ -1,7 +1,8 @@
-"""Stores the last good settings on this node, for a later start with an unusable settings file (safety.md, rule 4).
+"""Saves the last valid settings, so that the daemon can start even if the settings file becomes unusable (safety.md, rule 4).
 
-They are in the state directory, with the path of their settings file. Only root may read them, because they contain passwords
-of fence agents. If a broken settings file still names its directories, these are used, else the default directories.
+The copy is stored in the state directory, together with the path of the settings file. Only root may read the copy, because it
+contains passwords of fence agents. The state and run directories are taken from the broken settings file if they can still be
+extracted; otherwise the defaults are used.
 """
 
 import os
@@ -22,7 +23,7 @@ MOST = 1 << 20
 
 
 def keep(settings: Settings, path: str | None) -> None:
-    """Store these settings of the file `path` as the last good ones. Raises OSError."""
+    """Save `settings`, which were read from the file `path`, as the last valid settings. Raises OSError."""
     directory = Path(settings.paths.state)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     content = msgspec.json.encode({"from": path or PATH, "settings": settings})
@@ -42,8 +43,11 @@ def keep(settings: Settings, path: str | None) -> None:
 
 
 def load(path: str | None) -> tuple[Settings, ConfigError | None]:
-    """Return the settings. If the file cannot be used, return its last good settings and the error. Raises ConfigError if no
-    last good settings exist, or if a user other than root can change one of their programs."""
+    """Return (settings, None), or (last valid settings, error) if the settings file is unusable.
+
+    Raises ConfigError if the fallback fails too: no settings were saved, or a user other than root can modify a program that
+    the saved settings refer to.
+    """
     try:
         return settings_module.load_to_run(path), None
     except ConfigError as error:
@@ -54,10 +58,10 @@ def load(path: str | None) -> tuple[Settings, ConfigError | None]:
 
 
 def daemons_directory(path: str | None) -> str | None:
-    """Return the run directory of a daemon that was started with this file, which is unusable now; None if not known.
+    """Return the daemon's run directory when the settings file `path` cannot be loaded; None if the directory is unknown.
 
-    The default file may be readable only by root, because of passwords. Its daemon uses the default run directory, unless the
-    file names another directory.
+    The default settings file may be readable only by root, because it can contain passwords. For that file, the default run
+    directory is assumed unless another directory is found in the file or in the last valid settings.
     """
     kept = _kept(path)
     usual = Paths().run if path in (None, PATH) else None
@@ -88,7 +92,7 @@ def _kept(path: str | None) -> Settings | None:
 
 
 def _said(path: str | None) -> dict[str, str]:
-    """Return the directories that a settings file names, even if the file is invalid."""
+    """Extract the state and run directories from a settings file, even if the file is invalid."""
     try:
         with open(path or PATH, encoding="utf-8", errors="replace") as file:
             return dict(SAID.findall(file.read(MOST)))

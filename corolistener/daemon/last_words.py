@@ -12,14 +12,19 @@ from corolistener.effects.store.last_words import WordsFile, read
 from corolistener.effects.store.record import CLUSTER_STATE, LAST_WORDS, LOSS, Record
 
 DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.value)
-"""Log codes after which the node may be fenced or reset. A later code in this list is preferred, because it explains more."""
+"""Log codes after which the node may be fenced or reset, from least to most informative. If several occur, the most informative
+code is stored as the reason."""
 LINES, LINE_MOST = 8, 300
 RECENT_MS = 60_000
-"""Warnings up to this many ms before an entry of DANGERS are stored with that entry, because they may be its cause."""
+"""When a log entry with a code in DANGERS is stored, the warnings of the preceding RECENT_MS milliseconds are stored too,
+because they may show the cause."""
 
 
 class LastWords:
-    """Keeps the reason for a possible reset in the state directory. `boot`: the id of this boot. The constructor blocks."""
+    """Stores the reason for a possible reset of this node in the state directory.
+
+    `boot` is the id of the current boot. The constructor blocks on disk I/O.
+    """
 
     def __init__(self, directory: str, boot: str, log: Log) -> None:
         self._boot, self._log, self._found = boot, log, read(directory)
@@ -29,7 +34,10 @@ class LastWords:
         self._incident = ""
 
     def tell(self) -> None:
-        """Log the reason that an earlier boot stored, once. A reason of this boot stays on disk: a reset is still possible."""
+        """Log the reset reason that was stored before the last reboot, and then delete it.
+
+        A reason from the current boot stays on disk, because the reset can still happen.
+        """
         if self._found and self._found.get("boot") != self._boot:
             self._log.say("last-words", **{name: self._found.get(name, "") for name in ("at", "why", "warnings", "incident")})
             self.safe()
@@ -50,7 +58,8 @@ class LastWords:
             self._warnings.append(record)
         elif record.severity not in ("DEBUG", "INFO") and not code.startswith(LAST_WORDS):
             if self._warnings and self._warnings[-1][1:] == record[1:]:
-                self._warnings[-1] = record  # retries must not displace their cause
+                # Keep only the latest of repeated warnings, so that retries do not push the original cause out of the buffer.
+                self._warnings[-1] = record
                 return
             self._warnings.append(record)
         else:

@@ -1,7 +1,7 @@
-"""`corolistener let-go`: releases the duties of a former daemon, if no daemon will take them over (safety.md, rule 4).
+"""`corolistener let-go`: releases the duties of an exited daemon if no new daemon will take them over (safety.md, rule 4).
 
-It needs no settings, because the daemon has recorded the names of everything that it may hold (effects/held). systemd calls
-it after each end of the daemon (ExecStopPost=). If the next daemon process takes everything over, it does nothing.
+The command needs no settings, because the daemon has recorded everything that it may hold (effects/held). systemd runs the
+command whenever the daemon exits (ExecStopPost=). The command does nothing if the next daemon process will take over.
 """
 
 import asyncio
@@ -65,11 +65,14 @@ def run(path: str | None, after_stop: bool) -> int:
 
 
 def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
-    """Whether no process will take over the duties, judged by systemd's reports (systemd.exec(5), "SERVICE_RESULT").
+    """Return True if no daemon process will take over the duties, according to systemd (systemd.exec(5), "SERVICE_RESULT").
 
-    `waiting`: systemd's jobs by unit. `took_over`: the id of the daemon run that recorded the duties. If a later run fails
-    before it records them, that is the second failure in a row, and the next run would fail for the same reason. A run that is
-    stopped before it records them has not failed, but no process follows a stop.
+    - `waiting`: systemd's pending jobs, by unit.
+    - `took_over`: the invocation id of the daemon run that last recorded the duties.
+
+    If a later run fails before recording the duties, that is the second failure in a row, and the next run would fail for the
+    same reason. If a later run is stopped before recording the duties, the run has not failed, but systemd starts no new
+    process.
     """
     job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"
@@ -94,7 +97,10 @@ def jobs() -> dict[str, str]:
 
 
 def let_go(directory: str) -> bool:
-    """Release everything that the file in this directory names, and tell the other nodes. True if nothing is held any more."""
+    """Release all duties that the daemon recorded in the run directory `directory`, and notify the other nodes.
+
+    Returns True if nothing is held any more.
+    """
     held = left(directory)
     if held is None:
         return True
@@ -106,7 +112,8 @@ def let_go(directory: str) -> bool:
 
 
 async def _everything(held: Held) -> bool:
-    """Release everything. The service gets the same time to stop as under a daemon without a lease."""
+    """Release the service, the locks and the cloud IP. The service has the same stop timeout as when a daemon loses its
+    lease."""
     found = await asyncio.gather(_service(held), _locks(held), _address(held), return_exceptions=True)
     for each in found:
         if isinstance(each, BaseException):
@@ -161,7 +168,10 @@ def _ended(what: str, outcome: Outcome) -> bool:
 
 
 def _tell_others() -> None:
-    """Tell the other nodes, so that they need not wait for a proof. Skipped if corosync is down or a daemon runs here."""
+    """Announce that this node has released its duties, so that the other nodes need not wait for a proof.
+
+    Nothing is sent if corosync is down or if a daemon is running on this node.
+    """
     try:
         _say_vacated()
     except (CsError, OSError, TimeoutError) as error:

@@ -1,7 +1,8 @@
-"""Reports to which nodes corosync has a connected link, and which nodes the others hear.
+"""Reports which nodes have a connected corosync link to this node, and which links the other nodes have.
 
-Such a link contradicts a fence agent that reports "off", and shows that an awaited node is alive. If two nodes have no link
-but a third hears both, no ring lasts (core/membership/connectivity).
+A connected link shows that a node is alive, for example while the core waits for the node or after a fence agent has reported
+it as "off". If two nodes have no link to each other but both reach a third node, corosync cannot form a stable ring
+(core/membership/connectivity).
 """
 
 import asyncio
@@ -26,7 +27,7 @@ PREFIX = "stats.knet.node"
 def linked_nodes() -> tuple[NodeId, ...]:
     """Return the nodes to which knet has a connected link, sorted; () if corosync uses another transport.
 
-    Raises EffectError if corosync does not report it. If corosync hangs, this blocks without a timeout.
+    Raises EffectError if corosync does not report the link state. If corosync hangs, the call blocks without a timeout.
     """
     until = time.monotonic() + BUSY_S
     while True:
@@ -55,15 +56,18 @@ async def linked(node: NodeId) -> bool:
 
 
 class Links:
-    """Checks every LOOK_S which of the nodes that the core waits for have a connected link, and reports changes.
-    `awaited` returns these nodes, `observe` takes the report."""
+    """Polls the link state of the nodes that the core is waiting for, every LOOK_S seconds, and reports changes.
+
+    - `awaited`: returns the nodes that the core is waiting for.
+    - `observe`: is called with a `Linked` event after each change.
+    """
 
     def __init__(self, awaited: Callable[[], Iterable[NodeId]], observe: Callable[[Linked], None]) -> None:
         self._awaited, self._observe = awaited, observe
         self._told: tuple[NodeId, ...] = ()
 
     async def watch(self) -> None:
-        """Check until cancelled. If corosync does not answer, no node counts as linked."""
+        """Poll the links until cancelled. If the query to corosync fails, all nodes are treated as having no link."""
         while True:
             await asyncio.sleep(LOOK_S)
             await self.look()
@@ -80,9 +84,11 @@ class Links:
 
 
 class Survey:
-    """Checks every LOOK_S which nodes have links to each other, while the core needs this data, and reports changes.
+    """Polls the links between all nodes every LOOK_S seconds while the core needs this data, and reports changes.
 
-    `wanted` returns whether the core needs the data. `answers` asks the other nodes and blocks. `observe` takes the report.
+    - `wanted`: returns True while the core needs the data.
+    - `answers`: queries the other nodes for their links. The call blocks.
+    - `observe`: is called with a `LinksSurveyed` event after each change.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The parts of a node whose log level `corolistener debug` sets, and the levels."""
+"""The components and log levels that `corolistener debug` accepts."""
 
 import logging
 

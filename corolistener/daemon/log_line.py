@@ -1,4 +1,4 @@
-"""The format of a log line, for writers and readers of the log. Commands use this module, so it imports nothing large."""
+"""The format of a log line, for writers and readers of the log. Avoids heavy imports, so that CLI commands start quickly."""
 
 import json
 import re
@@ -26,7 +26,7 @@ def _quoted(value: str) -> str:
 
 
 def fields_of_nodes(code: str) -> frozenset[str]:
-    """Return the names of the fields that contain ids of nodes, separated by commas."""
+    """Return the names of the log fields whose values are comma-separated node ids."""
     return NODES | {"to"} if code.startswith("vm-") else NODES
 
 

@@ -1,6 +1,6 @@
 """Writes docs/log.md and the manual page corolistener-log(7) from the catalogue of log lines.
 
-`python -m corolistener.daemon.log_pages` writes them again."""
+`python -m corolistener.daemon.log_pages` regenerates both files."""
 
 import logging
 from collections.abc import Iterator
@@ -64,7 +64,7 @@ def escaped(text: str) -> str:
 
 
 def write(docs: Path) -> None:
-    """Write both pages."""
+    """Write log.md and the manual page corolistener-log(7) into the directory `docs`."""
     (docs / "log.md").write_text(page(), encoding="utf-8")
     (docs / "man/corolistener-log.7").write_text(manual(), encoding="utf-8")
 

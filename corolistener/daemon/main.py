@@ -44,7 +44,8 @@ from corolistener.ids import NodeId
 
 UNIT = "corolistener.service"
 SWITCH_S = 0.0005
-"""Seconds until another thread must give the interpreter to the loop. Python's default, 5 ms, is longer than a takeover."""
+"""Python's thread switch interval in seconds: how long another thread can keep the GIL while the event loop waits. The default
+of 5 ms is longer than a whole takeover."""
 REMIND_S = 60.0
 LISTEN_AGAIN_S = 5.0
 FIXED = ("paths", "locks", "control", "vms", "store")
@@ -59,8 +60,10 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     early: list[bool] = []
     with contextlib.suppress(ValueError):  # only the main thread can set signal handlers
         for number in (signal.SIGHUP, signal.SIGUSR1):
-            signal.signal(number, lambda *_: None)  # until the loop handles them: logrotate must not end a starting daemon
-        signal.signal(signal.SIGTERM, lambda *_: early.append(True))  # the node may hold duties, which must be released
+            # Ignore these signals until the event loop handles them, so that logrotate cannot kill a starting daemon.
+            signal.signal(number, lambda *_: None)
+        # Defer SIGTERM, because the node may hold duties that must be released before the daemon exits.
+        signal.signal(signal.SIGTERM, lambda *_: early.append(True))
     kept = take_kept((WATCHDOG,))
     try:
         settings, wrong = last_good.load(path)
@@ -85,7 +88,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
         return asyncio.run(_live(path, settings, me, cluster, log, history, device, kept, wrong, early))
     except ConfigError as error:
         log.say("ended", why=error)
-        let_go.let_go(settings.paths.run)  # systemd does not start the daemon again
+        let_go.let_go(settings.paths.run)  # release the duties, because systemd does not restart the daemon after a ConfigError
         raise
     except CorolistenerError as error:
         log.say("ended", why=error)
@@ -115,7 +118,7 @@ async def _live(
     wrong: ConfigError | None,
     early: Sequence[bool],
 ) -> int:
-    """Run the daemon on the event loop. `wrong`: the error in the settings file, if `settings` are the last good ones."""
+    """Run the daemon on the event loop. `wrong` is the settings file's error if the last valid settings are used instead."""
     notifier = Notifier()
     _say_started(settings, me, cluster, log)
     node = Node(settings, me, cluster, log, notifier, device, kept)
@@ -135,7 +138,8 @@ async def _live(
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
     history.start()
-    if wrong is None:  # this late, because the watchdog is armed: the lease must not wait for a slow disk
+    # Save the settings only now: the watchdog is already armed, so a slow disk must not delay getting the lease.
+    if wrong is None:
         await asyncio.to_thread(_keep_settings, settings, path, log)
     notifier.ready()
     connecting.add_done_callback(lambda task: node.left.set())
@@ -172,21 +176,21 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
 
 
 async def _ended(tasks: Sequence[asyncio.Task[None]]) -> list[BaseException | None]:
-    """Cancel the tasks, wait for them, and return how they have ended."""
+    """Cancel the tasks, wait for them, and return the result or exception of each task."""
     for task in tasks:
         task.cancel()
     return await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _begin(node: Node, name: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Start a task that never ends by itself. Its end is logged with this name."""
+    """Start a task that should run as long as the daemon. If the task ends unexpectedly, a bug is logged under `name`."""
     task = asyncio.create_task(work)
     task.add_done_callback(partial(node.ended, name))
     return task
 
 
 def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
-    """Store the settings as the last good ones, for a later start with an unusable file."""
+    """Save a copy of the valid settings, as a fallback in case the settings file is unusable at a later start."""
     try:
         last_good.keep(settings, path)
     except OSError as error:
@@ -212,7 +216,8 @@ async def _remind(node: Node) -> None:
 def _go_before_others(log: Log) -> None:
     """Give the loop's thread real-time priority, like corosync: when VMs keep every processor busy, heartbeats, watchdog feeds
     and takeovers must not be late."""
-    # All objects so far live as long as the daemon. Freeze them: the garbage collector then skips them in a takeover.
+    # The objects created so far live as long as the daemon. Freeze them, so that the garbage collector does not spend time
+    # scanning them during a takeover.
     gc.collect()
     gc.freeze()
     sys.setswitchinterval(SWITCH_S)
@@ -251,7 +256,7 @@ async def _feed(notifier: Notifier, node: Node) -> None:
 
 
 def _pull_server(settings: Settings, node: Node) -> PullServer | None:
-    """Return the server that answers `config pull`, which does not listen yet; None without a key."""
+    """Create the server for `config pull` without starting it. Return None if this node has no usable shared key."""
     try:
         keyring = Keyring((Path(settings.cluster.key_file), AUTHKEY), Path(settings.cluster.corosync_conf), node.config.me)
     except ConfigError as error:
@@ -265,7 +270,10 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
 
 
 async def _listen(server: PullServer, settings: Settings, node: Node) -> None:
-    """Listen on this node's ring addresses, with retries: a name server may be down, and the daemon does not wait for it."""
+    """Start the pull server on this node's ring addresses, and retry until that succeeds.
+
+    Runs in the background, so that a DNS outage does not delay the start of the daemon.
+    """
     told = ""
     while True:
         try:
@@ -282,7 +290,10 @@ async def _listen(server: PullServer, settings: Settings, node: Node) -> None:
 
 
 class _Shell:
-    """Handles signals. `kept`: the process ends without releasing anything, because the next process takes over."""
+    """Handles the daemon's signals.
+
+    `kept` is True if the process exits without releasing its duties, because the next daemon process takes them over.
+    """
 
     def __init__(self, path: str | None, node: Node, operators: Operators, shutdown: Shutdown) -> None:
         self._path, self._node, self._operators, self._shutdown = path, node, operators, shutdown
@@ -291,7 +302,7 @@ class _Shell:
         self._reloading: asyncio.Task[None] | None = None
 
     def catch_signals(self, early: Sequence[bool] = ()) -> None:
-        """Handle signals in the loop. `early`: not empty if SIGTERM came before."""
+        """Install the signal handlers in the event loop. `early` is non-empty if SIGTERM already arrived during startup."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self.terminate)
@@ -305,14 +316,15 @@ class _Shell:
         asyncio.get_running_loop().create_task(self._end())
 
     async def _end(self) -> None:
-        """Leave the cluster gracefully, or only end the process if the next one takes over."""
+        """Leave the cluster gracefully. If the daemon is being restarted, just exit, because the next process takes over."""
         if self._operators.prepared.is_set() or await asyncio.to_thread(restart_job):
             self.kept = True
             self._node.left.set()
         elif self._node.pump.broken is not None:
             self._node.left.set()  # a broken node has released everything, and cannot leave gracefully
         elif self._shutdown.departing:
-            self._shutdown.departing = False  # only a second signal ends the wait for the VMs
+            # The node is already leaving: ignore this signal, so that only a second signal aborts the wait for the VMs.
+            self._shutdown.departing = False
         else:
             self._node.take([LeaveAsked()])
 
@@ -338,8 +350,10 @@ class _Shell:
             self._reloading = None
 
     async def _read_again(self) -> None:
-        """Reload the settings, or keep the old ones if the file is invalid. This resolves no host names. It reads in a thread,
-        because a disk may hang."""
+        """Reload the settings, or keep the current settings if the file is invalid.
+
+        No host names are resolved. Files are read in a thread, because the disk may hang.
+        """
         node, log = self._node, self._node.log
         try:
             fresh = await detached(lambda: settings_module.load_to_run(self._path))

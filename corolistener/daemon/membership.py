@@ -56,7 +56,10 @@ class Timers(NamedTuple):
 
 
 class _Handles:
-    """One connection to corosync: all handles and the sender. Its methods may block, so the loop's thread never calls them."""
+    """One connection to corosync, consisting of all library handles and the sender thread.
+
+    The methods may block, so they are never called in the event loop's thread.
+    """
 
     def __init__(self, failed: Callable[[Exception], None]) -> None:
         self._open: list[Handle] = []
@@ -71,14 +74,15 @@ class _Handles:
             for key in (*TIMERS, self._running):
                 self.map.track_add(key)
             self.found, self.runs = self.timers(), self.running()
-            """corosync's timers and configuration. They are read before the join, because the first messages need them."""
+            """corosync's timers and running configuration. Both are read before joining the CPG group, because they are needed
+            for the first messages."""
             self.votes.trackstart(current=False)
             self.quorum.trackstart()
             self.group.join(GROUP)
         except BaseException:
             self.close()
             raise
-        self.sender = Sender(self.group.mcast, failed, urgent=True)  # it sends the heartbeats
+        self.sender = Sender(self.group.mcast, failed, urgent=True)  # urgent, because this thread sends the heartbeats
         self.sender.start()
 
     def _own(self, handle: Any) -> Any:
@@ -116,7 +120,7 @@ class _Handles:
         return events.Running(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
 
     def counted(self, nodes: Iterable[int]) -> events.VotesCounted:
-        """Return votequorum's numbers, for all nodes of the nodelist and in `nodes` that votequorum knows."""
+        """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
         listed = {int(self.map.get(key)) for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid")}
         each: dict[NodeId, int] = {}
         info = None
@@ -128,7 +132,8 @@ class _Handles:
             each[NodeId(node)] = info.votes
         if info is None:
             return events.VotesCounted(0, (), 0)
-        info = self.votes.getinfo(0)  # each node has its own flags of the device, and votequorum counts ours
+        # Quorum device flags differ per node, and votequorum uses the flags of the local node (id 0).
+        info = self.votes.getinfo(0)
         casting = bool(info.flags & votequorum.Flag.QDEVICE_CAST_VOTE)
         return events.VotesCounted(
             info.quorum,
@@ -142,8 +147,11 @@ class _Handles:
 
 
 class Membership:
-    """The connection to corosync. `post` takes events, oldest first, and handles them before it returns. `timers` gets
-    corosync's timers after each connect and whenever they change."""
+    """Maintains the daemon's connection to corosync.
+
+    - `post`: is called with a list of events, oldest first, and must handle them before returning.
+    - `timers`: is called with corosync's timers after each connect and whenever the timers change.
+    """
 
     def __init__(self, post: Callable[[list[Heard]], None], timers: Callable[[Timers], None], log: Log) -> None:
         self._post, self._told_timers, self._log = post, timers, log
@@ -182,7 +190,10 @@ class Membership:
             await asyncio.sleep(ASK_S)
 
     def _failing(self) -> Callable[[Exception], None]:
-        """Return the callback for a failure of the next connection's sender: it ends the connection, from any thread."""
+        """Return the error callback for the sender thread of the next connection.
+
+        The callback closes that connection, and can be called from any thread.
+        """
         loop = asyncio.get_running_loop()
         number = self._connections = self._connections + 1
 
@@ -251,7 +262,7 @@ class Membership:
             self._gone.set()
 
     def send(self, data: bytes, message: Message | None) -> bool:
-        """Queue `data` for multicast; False if the queue is full. Without a connection, drop `data`: that is no error."""
+        """Queue `data` for multicast; return False if the queue is full. While disconnected, drop `data` and return True."""
         if self._handles is None or self._handles.sender is None:
             return True
         return self._handles.sender.put(data)
@@ -285,11 +296,13 @@ class Membership:
             self._count.set()
 
     async def _inquire(self, handles: _Handles) -> None:
-        """Read votes and timers whenever they may have changed. A takeover does not wait for the result."""
+        """Read corosync's votes and timers whenever they may have changed. Runs in the background, so takeovers are not
+        delayed."""
         asked = [asyncio.create_task(self._count.wait()), asyncio.create_task(self._time.wait())]
         try:
             while True:
-                pause = None if self._quorate else ASK_S  # corosync does not report every change that costs the quorum
+                # Poll while there is no quorum, because corosync does not report every change that causes a loss of quorum.
+                pause = None if self._quorate else ASK_S
                 done, _ = await asyncio.wait(asked, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 times, counts = self._time.is_set(), self._count.is_set() or not done
                 self._time.clear()
@@ -331,25 +344,29 @@ class Membership:
             self._post([counted])
 
     def retire(self) -> None:
-        """Leave the group permanently, because this node has stopped deciding and the other nodes must know. From then on the
-        core only gets the members of the group, which show whether the other nodes continue."""
+        """Leave the CPG group permanently, to signal to the other nodes that this node has stopped making decisions.
+
+        Afterwards the core receives only the group's member list, which shows whether the other nodes are still running.
+        """
         self._retired = True
         if not self._gone.is_set():
             self._unwatch()
             self._gone.set()
 
     async def reload(self, version: int, names: Sequence[str]) -> None:
-        """Reload corosync.conf on all nodes until corosync here runs `version`, unless it runs on all nodes already.
+        """Make corosync reload its configuration on all nodes, and retry until the local corosync runs `version`.
 
-        Raises CsError, and EffectError on timeout or if the resolver does not know one of the `names`.
+        Does nothing if all nodes already run `version`. Raises CsError if a call to corosync fails. Raises EffectError on
+        timeout, or if a host name in `names` cannot be resolved.
         """
         await asyncio.to_thread(_reload, version, names)
 
     async def renumber(self, old: int, new: int) -> None:
-        """Change corosync's running config version on this node to `new`, if it is `old`. Raises CsError."""
+        """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
             await asyncio.to_thread(_renumber, old, new)
-            self._tell_running(await asyncio.to_thread(handles.running))  # before the core learns of the new file
+            # The core must receive the new running version before the event about the new file.
+            self._tell_running(await asyncio.to_thread(handles.running))
 
     async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
         """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
@@ -369,7 +386,7 @@ class Membership:
 
 
 def _others() -> tuple[NodeId, ...]:
-    """Return the nodes in the group without joining it; empty if corosync does not answer."""
+    """Return the nodes in the daemons' CPG group, without joining the group. Return () if corosync is unreachable."""
     try:
         with cpg.Cpg() as handle:
             return _sorted(process.node for process in handle.membership(GROUP))
@@ -378,7 +395,7 @@ def _others() -> tuple[NodeId, ...]:
 
 
 def kill(node: NodeId, reason: str) -> None:
-    """End corosync on a node, which logs the reason. Blocks. Raises CsError."""
+    """Terminate corosync on `node`. That node's corosync logs `reason`. Blocks. Raises CsError."""
     with cfg.Cfg() as handle:
         handle.kill_node(node, reason)
 
@@ -390,7 +407,10 @@ def set_expected(votes: int) -> None:
 
 
 def _expect(votes: int) -> None:
-    """Set expected votes. Fails if corosync has read a file with another number since the core decided this action."""
+    """Set votequorum's expected votes to `votes`.
+
+    Fails if the action is stale: corosync has meanwhile loaded a corosync.conf with a different number of expected votes.
+    """
     with votequorum.VoteQuorum() as handle:
         if (own := handle.getinfo(0).expected_votes) != votes:
             raise CorolistenerError(f"votequorum expects {own} votes by now, not {votes}")
@@ -412,8 +432,11 @@ def _run_by_all(values: cmap.Cmap, version: int) -> bool:
 
 
 def _reload(version: int, names: Sequence[str]) -> None:
-    """Request reloads until corosync runs `version`; only the running version proves success. A ring change can lose a
-    request, and after an unreadable file corosync reports "in progress" for ever (both seen on 3.1.7)."""
+    """Request configuration reloads until corosync runs `version`.
+
+    The running version is the only reliable sign of success: a reload request can be lost during a ring change, and after
+    failing to read a file, corosync reports "in progress" forever (both seen on 3.1.7).
+    """
     until = time.monotonic() + RELOAD_S
     with cfg.Cfg() as handle, cmap.Cmap() as values:
         key = f"runtime.members.{handle.local_get()}.config_version"

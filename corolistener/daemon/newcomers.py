@@ -26,29 +26,36 @@ if TYPE_CHECKING:
     from corolistener.daemon.node import Node
 
 NODES_MOST = 16
-"""Maximum number of nodes that one token adds."""
+"""Maximum number of nodes that can be added with one join token."""
 CLOCK_S = 10.0
 """Maximum clock difference in seconds. With a larger difference, logs cannot be compared, and certificates may be refused."""
 COMING_S = 60.0
-"""Maximum seconds that a join waits until the previous new node is a member: an added node has a vote before it can cast it."""
+"""Maximum seconds that a join waits for the previously added node to become a member. Until then, that node raises the expected
+votes without contributing its own vote."""
 LEFT_S = 10.0
-"""Maximum seconds to wait until a node that has reported its leave is no longer in this node's ring."""
+"""Maximum seconds to wait for a node to disappear from the ring after the node has reported that it left."""
 LOOK_S = 0.1
 
 
 class Newcomers:
-    """Admits one machine after the other. `change` changes corosync.conf on all nodes, and raises RequestRefused."""
+    """Adds joining machines to the cluster, one at a time.
+
+    The callback `change` changes corosync.conf on all nodes, and can raise RequestRefused.
+    """
 
     def __init__(self, node: "Node", change: Callable[[Change], Awaitable[object]]) -> None:
         self._node, self._change = node, change
         self._turn = asyncio.Lock()
         self._added = set[NodeId]()
-        """The nodes that this process has added. If their `join` fails, it may remove them again."""
+        """The nodes that this daemon process has added to the nodelist. A failed `join` may remove only these nodes."""
         self._coming: tuple[NodeId, float] | None = None
         """The last node that was added, and the time until which the next join waits for this node."""
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
-        """Check the machine. Add it to the nodelist if `adds` and it is not there. Raises RequestRefused."""
+        """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.
+
+        Raises RequestRefused if the machine cannot join.
+        """
         if why := clocks_differ(newcomer, time.time()) or await detached(partial(versions_differ, newcomer)):
             raise RequestRefused("unfit", why)
         if await self._place(newcomer) is not None:
@@ -60,16 +67,16 @@ class Newcomers:
             await self._arrived()
             await self._change(AddNode(",".join(newcomer.ring), name=newcomer.name))
             place = None
-            while place is None:  # this node may be the last one that stores the file
+            while place is None:  # wait for the new corosync.conf, because this node may be the last to store it
                 await asyncio.sleep(LOOK_S)
                 place = await self._place(newcomer)
             self._added.add(place)
             self._coming = place, time.monotonic() + COMING_S
 
     async def dismiss(self, node: NodeId, added: bool) -> None:
-        """Remove a node from the nodelist if it is there. Raises RequestRefused, also if the node may still run VMs.
+        """Remove a node from the nodelist if it is listed. Raises RequestRefused, for example if the node may still run VMs.
 
-        `added`: remove it only if `admit` has added it. A node that an operator has added stays.
+        If `added` is True, only a node that `admit` added is removed; a node that an operator added stays.
         """
         if added and node not in self._added:
             raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
@@ -86,7 +93,10 @@ class Newcomers:
                 self._coming = None
 
     async def _place(self, newcomer: Newcomer) -> NodeId | None:
-        """Return the new machine's id in the nodelist, or None. Raises RequestRefused if it conflicts with the nodelist."""
+        """Return the joining machine's node id, or None if the machine is not in the nodelist.
+
+        Raises RequestRefused if the machine's addresses or name conflict with the nodelist.
+        """
         facts = await detached(self._facts)
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
@@ -121,7 +131,7 @@ def clocks_differ(newcomer: Newcomer, now: float) -> str:
 
 
 def versions_differ(newcomer: Newcomer) -> str:
-    """Return an error text if the new machine has another corosync version, else "". Only the last number may differ."""
+    """Return an error text if the new machine's corosync has a different major or minor version, else ""."""
     try:
         ours = corosync_check.version()
     except (OSError, subprocess.TimeoutExpired):
@@ -135,7 +145,7 @@ def versions_differ(newcomer: Newcomer) -> str:
 def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
     """Return an error text if the new machine has the name of another node or the wrong number of links, else "".
 
-    corosync looks for its own host name in the nodelist first, and for its addresses only after that.
+    The name matters because corosync finds its own nodelist entry by host name first, and only then by address.
     """
     names = {newcomer.name, newcomer.name.partition(".")[0]}
     for node in facts.nodes:

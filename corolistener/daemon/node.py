@@ -48,8 +48,11 @@ NOTES_S = 0.01
 
 
 class Node:
-    """Everything that lives as long as the daemon. `answered` is called with each answer to an operator. `left` is set when
-    the process may end."""
+    """Owns the pump, the effects and the other objects that live as long as the daemon.
+
+    - `answered`: is called with each answer of the core to an operator request.
+    - `left`: an event that is set when the process may exit.
+    """
 
     def __init__(
         self,
@@ -62,7 +65,7 @@ class Node:
         kept: Mapping[str, int],
     ) -> None:
         self.settings, self.log, self.notifier = settings, log, notifier
-        self._vms = settings.vms  # a change of this table needs a restart
+        self._vms = settings.vms  # changes to [vms] take effect only after a restart
         self.boot = boot_id()
         self.timers = UNKNOWN_TIMERS
         self.answered: Callable[[Answer], None] = lambda answer: None
@@ -86,7 +89,7 @@ class Node:
         self.probes = Probes(self._needs(), self.observe, self.service.problems)
         self.claim = Claim(settings.paths.run)
         self.unusable = ""
-        """Why the settings file cannot be used, so that the last good settings are in force. Empty if the file is good."""
+        """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
         self.incarnation = secrets.token_hex(8)
         self.config = self._config(me, cluster)
         lanes: dict[Family, Perform] = {
@@ -109,9 +112,10 @@ class Node:
         log.nodes = lambda: self.core.files().own.nodes
 
     async def open(self) -> None:
-        """Open the effects, and pass to the core the stored ledger and the duties left by a former process of this boot.
+        """Open the effects. Give the core the stored ledger, and any duties left by an earlier daemon process since boot.
 
-        Raises EffectError. Raises ConfigError if a newer version wrote the ledger: a node must not ignore its ledger.
+        Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
+        ledger, because a node must not start with a ledger that it cannot read.
         """
         recalled = await self.memory.recall()
         await self.addresses.open()
@@ -127,7 +131,7 @@ class Node:
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
-        self.config = self._config(self.config.me, self.config.cluster)  # the watchdog is known now
+        self.config = self._config(self.config.me, self.config.cluster)  # rebuild with the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *told, found, probed])
         self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
 
@@ -169,7 +173,10 @@ class Node:
         self.log.say("ledger-damaged", path=path, why=why)
 
     async def _service_runs(self) -> bool:
-        """Whether the service runs. False if the hook fails: a slave without a service must not delay the master."""
+        """Return whether the service is running on this node.
+
+        If the hook fails, return False. Otherwise a slave that has no service would make the master wait.
+        """
         try:
             return await self.service.running()
         except EffectError as error:
@@ -209,10 +216,10 @@ class Node:
         asyncio.get_running_loop().call_soon(self._kick)
 
     def _kick(self) -> None:
-        """Run the pump, and set the timer for its next deadline. A nested call does nothing.
+        """Run the pump, and set the timer for the pump's next deadline. A nested call does nothing.
 
-        After an error in this method or in the pump, this node stops deciding and releases its duties. Otherwise a missing
-        timer would let the node hold everything for ever, without a report.
+        After an error in this method or in the pump, this node stops making decisions and releases its duties. Otherwise the
+        timer might stay unset, and the node would silently keep its duties forever.
         """
         if self._running:
             return
@@ -236,13 +243,14 @@ class Node:
         self.stepped()
 
     def step(self) -> bool:
-        """Run a step of the core, and return whether it ran. Also True for a broken core, which is not expected to run."""
+        """Run a step of the core, and return True if the step ran. Also return True if the core is broken, because no step is
+        expected then."""
         before = self.pump.steps
         self.take([events.TimePassed()])
         return self.pump.steps > before or self.pump.broken is not None
 
     def ended(self, name: str, task: asyncio.Future[None]) -> None:
-        """Log the end of a task that should never end. If it fed systemd's watchdog, systemd restarts the daemon."""
+        """Log the end of a task that should never end. If that task fed systemd's watchdog, systemd will restart the daemon."""
         if not task.cancelled() and not self.left.is_set():
             self.log.say("bug", action=name, why=repr(task.exception()))
 
@@ -262,7 +270,7 @@ class Node:
             self.pump.post(events.TimePassed())
             self._kick()
         else:
-            self._arm()  # the loop's clock and ours round differently: never act early
+            self._arm()  # the timer fired early, because asyncio's clock and now() round differently: wait again
 
     def _report(self, violation: InvariantViolation) -> None:
         path = self.save_journal("broken")
@@ -273,7 +281,7 @@ class Node:
     # Callbacks of the pump (port `Teller`)
 
     def note(self, note: Note) -> None:
-        """Write the note NOTES_S later, because the log's thread must not take the interpreter during a takeover."""
+        """Log the note after a delay of NOTES_S, so that the logging thread does not compete for the GIL during a takeover."""
         if not self._notes:
             asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
         moment = self.log.stamp or self._moment()
@@ -339,7 +347,7 @@ class Node:
         self._configure(self.core.files().own)
 
     def _measured(self) -> None:
-        """Pass a change of this node's capacity to the core. The hypervisor has reported the change."""
+        """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
         self._configure(self.core.files().own)
 
     def _configure(self, cluster: Cluster) -> None:
@@ -356,17 +364,18 @@ class Node:
         self.vms.configure(settings, cluster)
         self.pump.deadlines_ms = self._deadlines_ms()
         self._configure(cluster)
-        self.addresses.configure(settings.address)  # after the core, because it may report where the new address is already
+        # Configure the addresses after the core, because this call may immediately report that the new cloud IP is present.
+        self.addresses.configure(settings.address)
 
     def _deadlines_ms(self) -> dict[Family, int]:
-        """Return how long an action of each lane may take, by the present settings."""
+        """Return the action timeout of each lane in ms, based on the current settings."""
         fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
 
     # Information for operators
 
     def status(self) -> Status:
-        """Return the core's status, with a recent rollback that an earlier process has recorded."""
+        """Return the core's status, including any recent rollback of corosync.conf saved by an earlier daemon process."""
         status, last = self.pump.core.status(now()), self.config_file.undone
         if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
             return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
@@ -376,8 +385,10 @@ class Node:
         return self.pump.core.objection(name, now(), uuid, sharing)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
-        """Write the journal into the state directory, without passwords unless `secrets`. Returns its path, or the reason why
-        it could not be written."""
+        """Write the journal to a file in the state directory. Passwords are included only if `secrets` is True.
+
+        Returns the file's path, or an error text if writing failed.
+        """
         path = Path(self.settings.paths.state, f"journal-{why}-{time.strftime('%Y%m%dT%H%M%S')}{'-secrets' * secrets}")
         try:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

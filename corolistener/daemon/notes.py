@@ -3,7 +3,8 @@
 The time is the time of the event that caused the note, not the time of writing. A separate thread writes the lines, so a full
 or hanging disk loses log lines but does not delay the daemon.
 
-systemd's journal has times and priorities of its own. Its lines are for people: names of nodes, and the meaning of the code.
+Lines for systemd's journal omit the time and the level, which the journal records itself. To help human readers, these lines
+include node names and the meaning of the code.
 """
 
 import contextlib
@@ -83,9 +84,13 @@ def journal_reads(descriptor: int) -> bool:
 
 
 class Log:
-    """The daemon's log: a file, reopened on demand, and standard error for the journal. `stamp` is the moment of the event
-    being handled; None means now. `nodes` returns the nodes whose names the journal shows. `keep` gets every line for the
-    store. `shows` returns whether a line with this code and severity goes to the file and the journal."""
+    """The daemon's log. Lines go to a file, which can be reopened, and to standard error for systemd's journal.
+
+    - `stamp`: the timestamp of the event being handled. If None, lines get the current time.
+    - `nodes`: returns the nodes whose names are shown in the journal.
+    - `keep`: is called with each entry for the event store.
+    - `shows`: returns whether a line with the given code and severity is written to the file and the journal.
+    """
 
     def __init__(self, path: str) -> None:
         """Open `path`. If that fails, log the reason, and use only standard error."""
@@ -128,7 +133,10 @@ class Log:
         self.write(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()))
 
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
-        """Log a line. The store gets it first, so that a kill cannot leave a line in the file that the store never has."""
+        """Log a line.
+
+        The line goes to the event store first, so that the store is not missing lines of the log file if the daemon is killed.
+        """
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))
@@ -148,10 +156,10 @@ class Log:
 
 
 class _File(logging.handlers.WatchedFileHandler):
-    """The log file. Refuses a link, a pipe or a file of another user in its place."""
+    """Writes the log file. Refuses to open the path if it is a link, a pipe or a file owned by another user."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a line. An error must not end the writing thread: the line is lost here, but standard error gets it too."""
+        """Write a line to the file. I/O errors are ignored to keep the logging thread alive; the line still goes to stderr."""
         with contextlib.suppress(OSError):
             super().emit(record)
 

@@ -1,4 +1,4 @@
-"""Runs the programs in notify.d for each event, one after the other (docs/client.md). No decision waits for them."""
+"""Runs the programs in notify.d for each event, one at a time (docs/client.md). The programs never delay the core."""
 
 import asyncio
 import os
@@ -12,11 +12,12 @@ from corolistener.effects.programs import Programs, how, remedy
 
 DEADLINE_S = 30.0
 REST_S = 0.02
-"""Pause before each event and program. Starting a program takes time of the loop, and any client can cause events."""
+"""Pause in seconds between events and between programs. This rate limit is needed because starting a program uses event loop
+time, and any client can trigger events."""
 QUEUED = 1024
 """Maximum number of queued events. Events about ports may fill only half of the queue."""
 CMAN = ("STATECHANGE", "CONFIG_UPDATE", "TRY_SHUTDOWN")
-"""The events that cmannotifyd had."""
+"""The events that cman's notification daemon, cmannotifyd, also supported."""
 IGNORED = (".*", "*~", "*,", "*.dpkg-*", "*.ucf-*", "*.rpmnew", "*.rpmorig", "*.rpmsave", "*.swp", "*.bak")
 """Files that editors and package managers leave behind."""
 
@@ -84,7 +85,7 @@ def _objection(path: Path) -> str | None:
 
 
 def environment_of(event: Frame) -> dict[str, str]:
-    """Return the variables that describe an event."""
+    """Return the environment variables that describe an event to a program in notify.d."""
     found = {f"COROLISTENER_{name.upper()}": _text(value) for name, value in event.items()}
     if event["event"] in CMAN:
         found["CMAN_NOTIFICATION"] = f"CMAN_REASON_{event['event']}"

@@ -33,10 +33,12 @@ NUMBERS = ("version", "node", "members")
 
 
 class Operators:
-    """The `Handler` of the control server. `pull` is None if this node serves no pulls. `prepare-restart` sets `prepared`.
+    """Answers operator requests, as the `Handler` of the control server.
 
-    `unmanaged` returns the unmanaged VMs of this node's hypervisor, and the reasons. `edit` writes a new policy into one of
-    these VMs, and raises EffectError.
+    - `pull`: the server for `config pull`, or None if this node does not run that server.
+    - `prepared`: an event that is set by the `prepare-restart` request.
+    - `unmanaged`: returns the unmanaged VMs on this node, each with the reason why it is unmanaged.
+    - `edit`: writes a new policy into an unmanaged VM, and can raise EffectError.
     """
 
     def __init__(self, node: Node, pull: PullServer | None) -> None:
@@ -87,7 +89,10 @@ class Operators:
                 return await self.change(requests.change_of(verb, args), progress)
 
     async def _order(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
-        """Pass an operator request to the core. Only a new policy for an unmanaged VM of this node is written here."""
+        """Pass an operator request to the core.
+
+        As an exception, a policy change for an unmanaged VM on this node is written directly to the hypervisor.
+        """
         order = requests.order_of(verb, args, [entry.id for entry in self.node.status().nodes])
         if isinstance(order, PolicyOrder) and (why := self.node.core.contradiction(order)):
             raise RequestRefused("contradiction", why)
@@ -183,5 +188,5 @@ def _first(addresses: str) -> str:
 
 
 def _name(uid: int) -> str:
-    """Return the user's id as text. The name is not looked up, because a user directory on another machine may hang."""
+    """Return the user id as text. The user name is not looked up, because a remote directory service may hang."""
     return "root (uid 0)" if uid == 0 else f"uid {uid}"

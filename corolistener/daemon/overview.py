@@ -1,5 +1,7 @@
-"""Selects the facts that `why` needs from the daemon's answers. The store keeps the same facts, so `why` can explain the
-past."""
+"""Extracts the facts that `corolistener why` needs from the daemon's answers.
+
+The event store records the same facts, so the command can also explain past states.
+"""
 
 from typing import Any
 
@@ -7,9 +9,11 @@ Frame = dict[str, Any]
 
 
 def overview(status: Frame, carriers: list[Frame]) -> tuple[Frame, list[Frame]]:
-    """Return the facts about the cluster, and those about each node. None of them changes only because time passes.
+    """Return the facts about the cluster and a list of facts about each node. Values that change by the clock alone are
+    omitted.
 
-    `status`: the answer to `status`. `carriers`: the nodes in the answer to `vms`.
+    - `status`: the answer to the `status` request.
+    - `carriers`: the list of nodes from the answer to the `vms` request.
     """
     cluster = {key: status[key] for key in ("quorate", "master", "waits_for", "epoch")}
     cluster |= {key: status["config"][key] for key in ("version", "sha256")}

@@ -1,6 +1,7 @@
-"""The CPG group that carries ports and barriers. It has its own connection to corosync, and its own share of the loop's time.
+"""The CPG group for port messages and barriers, with its own corosync connection and its own share of event loop time.
 
-Heartbeats use the same ring. So only a small window of client data is in corosync at any time, and the rest waits here.
+Client data travels on the same ring as heartbeats and must not delay them. So only a small window of client data is in flight
+at any time, and the rest is queued in this module.
 """
 
 import asyncio
@@ -25,10 +26,11 @@ from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
 SHARE = 0.2
 """Maximum fraction of the event loop's time for packets and events."""
 WINDOW = 384 * 1024
-"""Maximum bytes of all members that may be in flight ahead of a heartbeat. One message of each member is always allowed."""
+"""Maximum bytes of client data, summed over all members, that can be in flight ahead of a heartbeat. Each member may always
+send one message, even if that exceeds the limit."""
 PACKET = 64 * 1024
 ENTRY_COST = 256
-"""Bytes that are added to the size of each entry, so that empty messages are limited too."""
+"""Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
 AGAIN_S, KNOWN_S, LOOK_S = 0.2, 3.0, 0.05
 TAKEOVER_S = 0.01
 """Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
@@ -45,7 +47,11 @@ def disallowed() -> RequestRefused:
 
 
 class Entry(NamedTuple):
-    """Something to send: an item, or bytes with this node's ports. `done` gets None after the delivery, or a refusal."""
+    """An entry in the send queue.
+
+    - `content`: an item to send, or the ports that are bound on this node, one byte per port.
+    - `done`: is called with None after delivery, or with a RequestRefused on failure.
+    """
 
     content: Item | bytes
     done: Callable[[RequestRefused | None], None] = lambda refusal: None
@@ -53,8 +59,12 @@ class Entry(NamedTuple):
 
 
 class PortRing:
-    """Sends and receives the packets of ports and barriers. `outlook` returns the current `Outlook`. `say` writes to the log.
-    Callbacks in `on_outcome` get each outcome."""
+    """Sends and receives the packets for ports and barriers.
+
+    - `outlook`: returns the current cluster state as local programs see it.
+    - `say`: writes to the log.
+    - `on_outcome`: callbacks that receive each `Outcome` of a packet or a group change.
+    """
 
     def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
         self.me, self.outlook, self._say = me, outlook, say
@@ -73,13 +83,16 @@ class PortRing:
         self._told_bad = False
 
     def put(self, entry: Entry) -> None:
-        """Send an entry after all earlier ones."""
+        """Append an entry to the send queue."""
         self._unsent.append(entry)
         self._unsent_bytes += entry.size
         self.turns.add(self._send)
 
     def later(self, work: Callable[[], None]) -> None:
-        """Run `work` after all earlier outcomes, in its own time slice: an event for a thousand subscribers fills a slice."""
+        """Schedule `work` to run after all earlier outcomes have been handled.
+
+        Each callback gets its own time slice, because sending one event to a thousand subscribers takes a whole slice.
+        """
         self._due.append(work)
         self.turns.add(self._receive)
 
@@ -94,7 +107,10 @@ class PortRing:
         self.turns.add(self._send)
 
     async def known(self) -> Outlook:
-        """Return the outlook when all daemons have reported their ports, or after KNOWN_S. Raises RequestRefused."""
+        """Wait up to KNOWN_S seconds for all daemons to report their ports, then return the cluster state.
+
+        Raises RequestRefused if this node is not in a ring.
+        """
         for _ in range(int(KNOWN_S / LOOK_S)):
             outlook = self.outlook()
             if outlook.settled and self.table.ports.keys() >= set(outlook.present):
@@ -122,7 +138,8 @@ class PortRing:
 
         sender = Sender(handle.mcast, failed)
         sender.start()
-        with contextlib.suppress(OSError):  # at a lower priority, the sender could be preempted while it holds the GIL
+        # Give the sender thread the event loop's priority, so that the sender is not preempted while it holds the GIL.
+        with contextlib.suppress(OSError):
             os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
         self._handle, self._sender = handle, sender
         self.turns.add(self._receive)
@@ -142,7 +159,8 @@ class PortRing:
     # Sending to the ring
 
     def _send(self) -> None:
-        """Send one packet, if this node knows that it is allowed or disallowed, and the window has room."""
+        """Send one packet if the send window has room. Nothing is sent while it is undecided whether this node is
+        disallowed."""
         outlook = self.outlook()
         if not outlook.connected:
             for entry in self._take(PACKET):
@@ -153,7 +171,7 @@ class PortRing:
             state = outlook.ring, self.me not in outlook.disallowed
             room = WINDOW // max(3, len(self.table.members)) - self._in_flight_bytes
             if self._in_flight and (self._unsent_bytes < PACKET or room < max(PACKET, self._unsent[0].size)):
-                return  # Nagle's rule: only full packets follow a packet in flight
+                return  # as in Nagle's algorithm, send only full packets while another packet is in flight
             if self._unsent or state != self._announced:
                 self._announced = state
                 self._multicast(self._sender, *state, self._take(min(room, PACKET)))
@@ -161,7 +179,10 @@ class PortRing:
             self.turns.add(self._send)
 
     def _take(self, room: int) -> list[Entry]:
-        """Remove the entries for one packet from the queue. A change of ports begins a packet, because it applies first."""
+        """Dequeue and return the entries for one packet.
+
+        A change of the bound ports always starts a new packet, because receivers apply a packet's port list before its items.
+        """
         taken: list[Entry] = []
         while self._unsent:
             entry = self._unsent[0]
@@ -195,7 +216,8 @@ class PortRing:
             self._lost.set()
 
     def _landed(self, refusal: RequestRefused | None) -> None:
-        """Complete the oldest packet in flight. Its senders are notified after the local listeners have got its messages."""
+        """Complete the oldest packet in flight. The sending clients are notified after local listeners have received the
+        messages."""
         entries = self._in_flight.popleft()
         self._in_flight_bytes -= sum(entry.size for entry in entries)
 

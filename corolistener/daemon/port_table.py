@@ -25,7 +25,11 @@ class Arrived(NamedTuple):
 
 
 class BarrierEnded(NamedTuple):
-    """This node's wait has ended: `nodes` have passed, or they were `lost`."""
+    """This node's wait at a barrier has ended.
+
+    If `lost` is False, `nodes` are the nodes that passed the barrier. If `lost` is True, the wait failed because `nodes` were
+    lost.
+    """
 
     reached: Reached
     nodes: tuple[int, ...]
@@ -33,11 +37,14 @@ class BarrierEnded(NamedTuple):
 
 
 Outcome = PortChanged | Arrived | BarrierEnded | Reached
-"""The result of a packet or of a group change. `Reached` means that this node must send that item again."""
+"""The result of applying a packet or a group change. A `Reached` result is a barrier item that this node must resend."""
 
 
 class PortTable:
-    """The table on node `me`. The caller sets `ring` to the sequence number of each new ring."""
+    """The open ports and barriers of all nodes, as seen by node `me`.
+
+    The caller must set `ring` to the sequence number of each new ring.
+    """
 
     def __init__(self, me: int) -> None:
         self.me, self.ring = me, 0
@@ -47,10 +54,12 @@ class PortTable:
         self._barriers: dict[str, dict[int, Reached]] = {}
 
     def regroup(self, members: Collection[int], joined: bool) -> list[Outcome]:
-        """Apply a change of the group. `joined`: it has a new process."""
+        """Apply a membership change of the CPG group. `joined` is True if a new process has joined the group."""
         lost, self.members = sorted(self.members.difference(members)), frozenset(members)
         found: list[Outcome] = [PortChanged(node, port, False) for node in lost for port in self.ports.pop(node, b"")]
-        if lost or joined:  # a new member does not know the barriers: all members forget them, and report them again
+        # Reset the barriers. If a member was lost, all waits fail. Otherwise the members resend their waits, because a new
+        # member has no barrier state.
+        if lost or joined:
             own = [waiting[self.me] for waiting in self._barriers.values() if self.me in waiting]
             found += [BarrierEnded(each, tuple(lost), True) if lost else each for each in own]
             self._barriers.clear()
@@ -59,7 +68,7 @@ class PortTable:
     def apply(self, node: int, packet: Packet) -> list[Outcome]:
         """Apply a packet of `node`."""
         found: list[Outcome] = []
-        # A returning node may have sent this before it could know that it is disallowed.
+        # Distrust a returning node's packet from an older ring: the node may have been disallowed since it sent the packet.
         trusted = node in self.ports or node == self.me or packet.ring == self.ring
         if trusted:
             found += self._listen(node, packet.ports if packet.allowed else b"")

@@ -33,8 +33,10 @@ class _Message(msgspec.Struct):
 
 @dataclass(slots=True)
 class _Stream:
-    """Counts the messages of one session. After a `refusal`, new messages are dropped until the program has seen the
-    refusal."""
+    """Counts the messages that one session has sent.
+
+    While `refusal` is set, new messages are dropped. The next `flush` request returns the refusal to the program and clears it.
+    """
 
     taken: int = 0
     ended: int = 0

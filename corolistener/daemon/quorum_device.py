@@ -1,4 +1,4 @@
-"""The requests with which a program acts as this node's quorum device, through votequorum's qdevice calls (docs/client.md)."""
+"""Requests that let a program act as this node's quorum device, through votequorum's qdevice calls (docs/client.md)."""
 
 import asyncio
 import select
@@ -20,20 +20,25 @@ Call = Callable[[VoteQuorum], Frame]
 
 
 class QuorumDevice:
-    """Answers the quorum device requests of `sessions`. corosync keeps the device, so it outlives the session and the
-    daemon."""
+    """Handles the quorum device requests of local programs.
+
+    The device is registered in corosync, so the registration outlives both the program's session and the daemon.
+    """
 
     def __init__(self, sessions: Sessions) -> None:
         self._free = asyncio.Lock()
         self._ring: RingId | None = None
-        """The ring at the last poll or registration. The program decides its next vote in this ring or in a later ring."""
+        """The ring id at the last poll or registration. The program's next vote is based on this ring or a newer ring."""
         sessions.register("quorum-device", lambda request: self._call(_described))
         sessions.register("quorum-device-register", self._register)
         sessions.register("quorum-device-poll", self._poll)
         sessions.register("quorum-device-unregister", lambda request: self._call(_unregister))
 
     async def _call(self, call: Call) -> Frame:
-        """Run one call at a time in a thread. The lock is held until the thread ends, because corosync may hang."""
+        """Run `call` in a thread, one call at a time.
+
+        The lock is held until the thread ends, even after a timeout, so that threads do not pile up if corosync hangs.
+        """
         try:
             async with asyncio.timeout(CALL_S):
                 await self._free.acquire()
@@ -76,7 +81,8 @@ class QuorumDevice:
         def poll(handle: VoteQuorum) -> Frame:
             name = _name(handle)
             before, self._ring = self._ring, _nodelist(handle).ring
-            if alive and before != self._ring:  # a vote from before a partition would make both sides quorate
+            # Ignore a vote that was decided before the ring changed: after a partition, it could make both sides quorate.
+            if alive and before != self._ring:
                 return {"counted": False}
             try:
                 handle.qdevice_poll(name, alive, self._ring)
@@ -88,8 +94,10 @@ class QuorumDevice:
 
 
 def _connected(call: Call) -> Frame | RequestRefused:
-    """Make the call on a new connection, and retry while corosync is busy. A refusal is returned, not raised, because the
-    client may have disconnected."""
+    """Run `call` on a new votequorum connection, and retry while corosync is busy.
+
+    A RequestRefused is returned instead of raised: if the client has disconnected, no task is left to retrieve an exception.
+    """
     end = time.monotonic() + CALL_S
     while True:
         try:
@@ -104,7 +112,10 @@ def _connected(call: Call) -> Frame | RequestRefused:
 
 
 def _nodelist(handle: VoteQuorum) -> NodelistChanged:
-    """Return votequorum's ring. The core does not know it yet while votequorum waits for the device's poll."""
+    """Ask votequorum for the current ring.
+
+    The core's ring can be stale, because the core receives no new ring while votequorum waits for the quorum device's poll.
+    """
     handle.trackstart(changes=False)
     while select.select([handle], [], [], CALL_S)[0]:
         for value in handle.dispatch():

@@ -3,7 +3,7 @@
 import os
 
 PRIORITY = 1
-"""Above all ordinary processes, far below corosync (99)."""
+"""The real-time scheduling priority: above all ordinary processes, but far below corosync (99)."""
 
 
 def enter() -> None:

@@ -22,7 +22,9 @@ KEYS = {
 
 
 def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
-    """Return names (`table.key`) and values, sorted. `vms` is the table with which the daemon was started.
+    """Return the settings that must match on all nodes, as sorted (`table.key`, value) pairs.
+
+    `vms` is the [vms] table with which the daemon was started.
 
     Settings with their default value are left out, so that the Hello stays short. The version is always included.
     """

@@ -17,7 +17,11 @@ from corolistener.ids import NodeId
 
 
 class RosterRequests:
-    """Answers `info` and `nodes`. `read` returns corosync.conf and may block. `voting` returns whether a shutdown has begun."""
+    """Answers the `info` and `nodes` requests.
+
+    - `read`: returns the content of corosync.conf. The call may block.
+    - `voting`: returns True if a shutdown of this node has begun.
+    """
 
     def __init__(self, node: Node, sessions: Sessions, read: Callable[[], bytes], voting: Callable[[], bool]) -> None:
         self._node, self._sessions, self._read, self._voting = node, sessions, read, voting
@@ -27,7 +31,7 @@ class RosterRequests:
         sessions.register("nodes", self._nodes)
 
     async def _read_links(self) -> None:
-        """Read the addresses of all links, once for each version of the file. The core knows only the first link."""
+        """Read all link addresses from corosync.conf, once per file version. The core stores only each node's first address."""
         file = self._node.core.files().own.id
         if file != self._read_for:
             self._read_for = file

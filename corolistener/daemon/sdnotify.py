@@ -17,7 +17,10 @@ DIGITS_MOST = 20
 
 
 class Notifier:
-    """Sends datagrams to NOTIFY_SOCKET. `watchdog_s`: seconds between two feeds, None if systemd expects none."""
+    """Sends notifications to systemd through NOTIFY_SOCKET.
+
+    `watchdog_s` is the interval in seconds for feeding systemd's watchdog, or None if that watchdog is disabled.
+    """
 
     def __init__(self) -> None:
         path = os.environ.get("NOTIFY_SOCKET", "")
@@ -61,10 +64,11 @@ class Notifier:
     # The store of file descriptors. These methods wait for systemd: do not call them in the loop's thread.
 
     def keep(self, name: str, descriptor: int) -> bool:
-        """Ask systemd to keep a file descriptor, and to pass it under this name to the next process of the unit.
+        """Ask systemd to keep a file descriptor, and to pass it under `name` to the unit's next process.
 
-        True when systemd has read the request. systemd does not report whether it keeps the descriptor: the unit needs
-        FileDescriptorStoreMax=. FDPOLL=0, because systemd would otherwise drop a descriptor that signals an error or hang-up.
+        Returns True once systemd has read the request. systemd keeps the descriptor only if the unit sets
+        FileDescriptorStoreMax=, and does not report the result. FDPOLL=0 stops systemd from dropping a descriptor that signals
+        an error or hang-up.
         """
         return self._insist(f"FDSTORE=1\nFDNAME={name}\nFDPOLL=0", (descriptor,))
 
@@ -73,13 +77,14 @@ class Notifier:
         return self._insist(f"FDSTOREREMOVE=1\nFDNAME={name}", ())
 
     def _insist(self, text: str, descriptors: tuple[int, ...]) -> bool:
-        """Send a message and wait until systemd has read it: systemd then closes the pipe that was sent with BARRIER=1."""
+        """Send a message and wait until systemd has read it. systemd confirms by closing the pipe that is sent with
+        BARRIER=1."""
         if self._socket is None:
             return False
         reading, writing = os.pipe2(os.O_CLOEXEC)
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sending:
-                sending.settimeout(ANSWER_S)  # wait while the queue is full: this must not be lost
+                sending.settimeout(ANSWER_S)  # block while systemd's queue is full, because this message must not be lost
                 _send(sending, self._address, text, descriptors)
                 _send(sending, self._address, "BARRIER=1", (writing,))
         except OSError:
@@ -88,7 +93,7 @@ class Notifier:
         finally:
             os.close(writing)
         ended = select.poll()
-        ended.register(reading, 0)  # poll() always reports POLLHUP: no writing end is open
+        ended.register(reading, 0)  # no event mask is needed: poll() always reports POLLHUP once all write ends are closed
         read = bool(ended.poll(ANSWER_S * 1000))
         os.close(reading)
         return read
@@ -123,5 +128,5 @@ def take_kept(names: Collection[str]) -> dict[str, int]:
             else:
                 os.close(descriptor)
         except OSError:
-            continue  # systemd announced it, but it is not open
+            continue  # LISTEN_FDS includes this descriptor, but the descriptor is not open
     return found

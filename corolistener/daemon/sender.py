@@ -14,8 +14,11 @@ MOST_UNSENT = 256
 
 
 class Sender(threading.Thread):
-    """Multicasts messages in order, and retries while corosync is busy. If corosync or this program fails, this thread calls
-    `failed` once and ends. Messages that are queued after that are never sent. `urgent`: run at real-time priority."""
+    """A thread that multicasts messages in order, and retries while corosync is busy.
+
+    On any other error, the thread calls `failed` once and exits; queued messages are then never sent. If `urgent` is True, the
+    thread runs at real-time priority.
+    """
 
     def __init__(self, mcast: Callable[[bytes], None], failed: Callable[[Exception], None], urgent: bool = False) -> None:
         super().__init__(name="corosync-sender", daemon=True)
@@ -31,7 +34,7 @@ class Sender(threading.Thread):
 
     def run(self) -> None:
         if self._urgent:
-            with contextlib.suppress(OSError):  # the loop logs the same error
+            with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
                 realtime.enter()
         try:
             while (data := self._unsent.get()) is not None and self._sent(data):

@@ -37,7 +37,10 @@ class Services:
         return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
 
     def _look(self) -> Outlook:
-        """Return the state that programs see. Events about a change are queued, so a takeover does not wait for subscribers."""
+        """Return the cluster state as local programs see it.
+
+        If the state has changed, events are queued for later, so that sending them to subscribers does not delay a takeover.
+        """
         old, pump = self._outlook, self._node.pump
         new = pump.core.outlook(now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:

@@ -35,7 +35,11 @@ class Peer(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Session:
-    """One connection. `push` sends it an event and never blocks. `name` is chosen by the program, and may be empty."""
+    """The state of one client connection.
+
+    - `push`: sends an event to the client without blocking.
+    - `name`: the name that the client program has chosen, which may be empty.
+    """
 
     peer: Peer
     push: Callable[[Frame], None]
@@ -47,12 +51,12 @@ class Session:
     """Whether a shutdown of this node waits for the program's answer."""
     ports: set[int] = field(default_factory=set)
     paused: bool = False
-    """The connection reads nothing, because too many of its messages wait for the ring."""
+    """True while reading from the client is paused, because too many messages are waiting to be sent on the ring."""
     closed: bool = False
 
 
 class Request(NamedTuple):
-    """A permitted request. `progress` sends a report before the answer."""
+    """A client request that has passed the permission check. `progress` sends a progress report to the client."""
 
     verb: str
     args: Frame
@@ -61,7 +65,7 @@ class Request(NamedTuple):
 
 
 Answer = Callable[[Request], Awaitable[Frame]]
-"""Answers a request, or raises RequestRefused. It is cancelled when the client disconnects."""
+"""A request handler: returns the answer or raises RequestRefused. The handler is cancelled when the client disconnects."""
 
 
 class Sessions:
@@ -73,7 +77,7 @@ class Sessions:
         self.on_close: list[Callable[[Session], None]] = []
         self.on_publish: list[Callable[[Frame], None]] = []
         self.send: Callable[[Session, Frame], None] = lambda session, frame: None
-        """Takes a message for a port. daemon/ports sets it."""
+        """The callback that handles a client's message to a port. Set by daemon/ports."""
         self._open: dict[Session, None] = {}
 
     def register(self, verb: str, answer: Answer) -> None:
@@ -101,7 +105,7 @@ class Sessions:
         return sorted(port for session in self._open for port in session.ports)
 
     def publish(self, event: Frame) -> None:
-        """Send an event to all subscribers. Its key `event` is its kind."""
+        """Send an event to all subscribers. `event["event"]` is the type of the event."""
         for session in list(self._open):
             if session.subscribed:
                 session.push(event)

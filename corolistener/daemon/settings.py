@@ -1,4 +1,4 @@
-"""The settings: corolistener.toml and, for keys of the cloud IP that it does not set, VMmanager's own file.
+"""Loads the settings from corolistener.toml. Cloud IP keys that are missing there are read from VMmanager's settings file.
 
 Each key is declared once, below, with its kind and default; conf/corolistener.toml explains the keys. An unknown key, a
 value of the wrong kind and values that contradict each other are ConfigErrors with file, line and the expected value.
@@ -25,7 +25,8 @@ from corolistener.wire.pull import PORT
 PATH = "/etc/corolistener/corolistener.toml"
 """The default settings file. It may be missing."""
 LEASE_SLACK_MS = 500
-"""A lease is this much longer than a membership change plus two heartbeats (docs/safety.md, "The numbers")."""
+"""Safety margin in ms. The shortest lease lasts one membership change, two heartbeats and this margin (docs/safety.md, "The
+numbers")."""
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
 ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
 
@@ -33,7 +34,7 @@ ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
 def _proofs(value: object) -> tuple[ProofKind, ...]:
     if not isinstance(value, list) or not value or len(set(map(str, value))) < len(value):
         raise ValueError
-    kinds = {kind.value: kind for kind in ProofKind}  # an unknown word is probably a typing mistake
+    kinds = {kind.value: kind for kind in ProofKind}  # reject unknown proof names, which are probably typos
     if not kinds.keys() >= set(map(str, value)):
         raise ValueError
     return tuple(kinds[each] for each in value)
@@ -43,7 +44,7 @@ PROOFS = Kind("a list of one or more of " + ", ".join(f"'{kind.value}'" for kind
 
 
 def shipped(name: str) -> str:
-    """Return the path of a file that is not in the package: next to the package in a checkout, else where it was installed."""
+    """Return the path of a data file that ships outside the Python package, in a source checkout or in share/corolistener."""
     beside = Path(corolistener.__file__).resolve().parent.parent
     installed = [Path(prefix, "share/corolistener") for prefix in (sysconfig.get_path("data"), sys.prefix)]
     places = [directory / name for directory in (beside, *installed)]
@@ -90,7 +91,7 @@ class Service:
 class Database:
     """[database]: the PostgreSQL server that belongs to the service. Without a `directory`, corolistener does not control it.
 
-    The table alone, even empty, means that nodes with `replication: off` are the last choice as master.
+    If the table is present, even if it is empty, nodes with `replication: off` are the last choice as master.
     """
 
     directory: Annotated[str | None, kinds.PATH] = None
@@ -115,7 +116,7 @@ class Locks:
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """[paths]: directories `state` and `run`, file `log` (None: `Settings.log` chooses)."""
+    """[paths]: the state directory, the run directory and the log file. If `log` is None, `Settings.log` picks a default."""
 
     state: Annotated[str, kinds.PATH] = "/var/lib/corolistener"
     run: Annotated[str, kinds.RUN_DIRECTORY] = RUN_DIRECTORY
@@ -135,7 +136,7 @@ class Vmmgr:
 class Fencing:
     """[fencing]: the accepted proofs, and durations. docs/safety.md explains the durations.
 
-    `lease_ms` None: the shortest lease that corosync's timers allow.
+    If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
     """
 
     proofs: Annotated[tuple[ProofKind, ...], PROOFS] = Care().proofs
@@ -219,11 +220,11 @@ TABLES: dict[str, type[Any]] = {
     "store": Store,
 }
 ELEMENTS: dict[str, type[Any]] = {"fencing.agent": Agent}
-"""Arrays of tables."""
+"""The TOML arrays of tables in the settings file, each with the dataclass of its elements."""
 LATER: dict[str, tuple[str, ...]] = {
     "metrics": ("listen",),
 }
-"""Keys of later versions. In this version they have no effect and cause a warning."""
+"""Settings keys that are reserved for future versions. In this version they have no effect and cause a warning."""
 KNOWN = Known(TABLES, ELEMENTS, LATER)
 VMMGR_NAMES = {"CloudIp": "ip", "CloudIpDev": "device", "CloudMask": "mask"}
 
@@ -245,7 +246,7 @@ class Settings:
     control: Control = Control()
     database: Database = Database()
     replicated: bool = False
-    """The table [database] exists."""
+    """True if the settings file has a [database] table."""
     store: Store = Store()
     address: CloudAddress | None = None
     warnings: tuple[Remark, ...] = field(default=(), compare=False)
@@ -321,7 +322,8 @@ class Settings:
 
 
 def load(path: str | None = None) -> Settings:
-    """Return the settings in `path`. None means PATH, which may be missing. Raises the first ConfigError found."""
+    """Load the settings from `path`, or from the optional default file if `path` is None. Raises the first ConfigError
+    found."""
     examined = examine(path)
     if examined.settings is None:
         raise examined.problems[0]
@@ -329,8 +331,10 @@ def load(path: str | None = None) -> Settings:
 
 
 def load_to_run(path: str | None = None) -> Settings:
-    """Return the same as load(), for the daemon, which runs programs from the settings as root. Also raises ConfigError if a
-    user other than root can change one of these programs."""
+    """Load the settings like load(), with an extra check because the daemon runs the configured programs as root.
+
+    Raises ConfigError if a user other than root can modify any of those programs.
+    """
     settings = load(path)
     for problem in trust.objections(settings.programs()):
         raise problem
@@ -365,7 +369,7 @@ def examine(path: str | None = None) -> Examined:
 
 
 class _Reading(Reading):
-    """Reads the settings once, with the checks that only these tables need."""
+    """Extends the generic settings reader with the checks that are specific to corolistener's tables."""
 
     def read_vmmgr(self) -> None:
         """Take keys of the cloud IP from VMmanager's file if the TOML file does not set them."""
@@ -387,7 +391,7 @@ class _Reading(Reading):
         """Return the cloud IP with its prefix length, or None without a cloud IP."""
         cloud = self.given["cloud"]
         if "ip" not in cloud:
-            if not self.problems:  # otherwise the IP may be one of the problems
+            if not self.problems:  # if there are errors, the IP may be set but invalid, and this warning would mislead
                 self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
             return None
         ip = str(cloud["ip"].value)
@@ -422,7 +426,10 @@ class _Reading(Reading):
         self.check_vms()
 
     def check_agents(self) -> None:
-        """Refuse an agent for several nodes if no option names the node: it could switch off the wrong node, a false proof."""
+        """Reject a fence agent that serves several nodes but has no option that identifies the target node.
+
+        Such an agent could switch off the wrong node, and its success would be a false proof.
+        """
         for position, agent in enumerate(self.elements["fencing.agent"]):
             nodes, options = (agent[key].value if key in agent else () for key in ("nodes", "options"))
             if isinstance(nodes, tuple) and len(nodes) > 1 and not names_a_node(options):

@@ -21,7 +21,8 @@ MOST = 1 << 20
 
 
 class Remark(NamedTuple):
-    """A warning of `check`: a setting is valid but probably a mistake. `line` is 0 if no line causes the warning."""
+    """A warning from `corolistener check` about a valid but suspicious setting. `line` is 0 if no specific line is the
+    cause."""
 
     path: str
     line: int
@@ -33,8 +34,12 @@ class Remark(NamedTuple):
 
 
 class Known(NamedTuple):
-    """The schema of the file: `tables`, and arrays of tables (`elements`) inside them. Each is a dataclass whose fields are the
-    keys with their kinds. `later`: keys of later versions."""
+    """The schema of the settings file.
+
+    - `tables`: a dataclass for each TOML table. The dataclass fields define the keys and their kinds.
+    - `elements`: a dataclass for each array of tables inside those tables.
+    - `later`: the keys that are reserved for future versions, by table.
+    """
 
     tables: Mapping[str, type[Any]]
     elements: Mapping[str, type[Any]]

@@ -1,6 +1,6 @@
-"""The staged shutdown of this node: the vote of local programs, the graceful leave, the end of corosync.
+"""The staged shutdown of this node: local programs vote, the node leaves gracefully, and corosync stops.
 
-The request `leave` starts it, and so does `corosync-cfgtool -H`. Rules: docs/cman.md and decisions/0041.
+A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: docs/cman.md and decisions/0041.
 """
 
 import asyncio
@@ -24,15 +24,17 @@ from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.wire.control.arguments import yes_in
 
 VOTE_SHARE = 0.6
-"""The fraction of corosync's timeout that voters get at most if corosync asks. The remainder is for the graceful leave."""
+"""The maximum fraction of corosync's shutdown timeout that is spent on the vote when corosync initiates the shutdown. The rest
+of the timeout is reserved for the graceful leave."""
 END_S, FLUSH_S = 30.0, 0.1
-"""Seconds that the process waits for corosync after the graceful leave, and for its last answers to be written."""
+"""Seconds to wait after the graceful leave: END_S at most for corosync to stop, then FLUSH_S for the last answers to reach the
+clients."""
 NAMES_MOST = 5
 STAYS = "corosync continues, and this node is a member again when corolistener has restarted"
 
 
 class Shutdown:
-    """Runs one shutdown at a time. `departing`: it has asked the core to leave."""
+    """Runs the staged shutdown of this node, one attempt at a time. `departing` is set when the core is asked to leave."""
 
     def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
         self._node, self._votes = node, votes
@@ -48,7 +50,7 @@ class Shutdown:
         return self._turn.locked() or self._node.core.leaving
 
     async def finished(self) -> None:
-        """Return when the process may end: the node has left, and corosync has answered if a shutdown was the reason."""
+        """Wait until the process may exit: the node has left and, during a staged shutdown, corosync has responded."""
         await self._node.left.wait()
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=END_S)
@@ -71,7 +73,8 @@ class Shutdown:
             raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
         wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
         if wanted:
-            vote_plans.steps(self._votes.changeable(), wanted)  # refuse before any voter prepares for its end
+            # Check the vote changes now, so that a refusal comes before any program prepares for the shutdown.
+            vote_plans.steps(self._votes.changeable(), wanted)
         async with self._turn:
             try:
                 overruled = await self._vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)
@@ -99,7 +102,7 @@ class Shutdown:
         await self._stop_units()
         return ""
 
-    # The request of corosync
+    # A shutdown that corosync initiates
 
     def _corosync_asks(self, forced: bool) -> None:
         self._start(self._answer_corosync(forced))
@@ -108,8 +111,8 @@ class Shutdown:
         if not await detached(tracker.vote_is_open):
             return
         if forced and await detached(units.stops_corosync):
-            # corosync's unit stops with `corosync-cfgtool -H --force`. If the daemon still runs then, it must stay: it stops
-            # corosync itself while a link is missing, and starts it again later.
+            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree, but keep the daemon running:
+            # the daemon itself stops that unit while a link is missing, and must start the unit again later.
             await self.tracker.reply(True)
             return
         if self.begun():
@@ -144,7 +147,7 @@ class Shutdown:
         else:
             self._cancel(f"another program that uses corosync does not agree, or the farewell took too long: {STAYS}")
 
-    # The stages that both requests share
+    # Stages shared by `leave` and by a shutdown that corosync initiates
 
     async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
         """Hold the vote, and return the vetoes that were overruled. Raises RequestRefused `vetoed`."""
@@ -169,12 +172,13 @@ class Shutdown:
         return why
 
     def _depart(self) -> None:
-        if not self._node.core.leaving:  # after SIGTERM, a second request would not wait for the VMs
+        # If SIGTERM has already started the leave, a second LeaveAsked would abort the wait for the VMs.
+        if not self._node.core.leaving:
             self.departing = True
             self._node.take([LeaveAsked()])
 
     async def _left(self) -> bool:
-        """Wait until this node has left. Return False if only the process ends, and the next process takes over."""
+        """Wait until this node has left the cluster. Return False if the daemon is only exiting for a restart."""
         await self._node.left.wait()
         return self._node.status().mode == Mode.LEFT.value
 

@@ -1,6 +1,7 @@
-"""Logs that corosync does not keep running here because the other nodes have a newer corosync.conf.
+"""Logs a hint if the local corosync exits because the other nodes have a newer corosync.conf.
 
-corosync ends when it meets a cluster with a higher config_version. It reports this only in its own log, without a remedy.
+corosync exits when it joins a cluster with a higher config_version. corosync reports the reason only in its own log, and does
+not explain how to fix the problem.
 """
 
 import asyncio
@@ -18,13 +19,13 @@ WAY_OUT = "corosync ends when it meets a newer corosync.conf: `corolistener conf
 
 
 def answers(node: Node) -> tuple[Answered, ...]:
-    """Ask the other nodes for their files, and return the answers that arrive within SOON_S. Blocks."""
+    """Ask the other nodes for their corosync.conf, and return the answers that arrive within SOON_S. Blocks."""
     asked = _compared(node, SOON_S)
     return asked.answers if asked is not None else ()
 
 
 async def tell(node: Node) -> None:
-    """While corosync cannot be reached, ask the other nodes for their files, and log a newer one. Runs until cancelled."""
+    """While corosync is unreachable, log a warning if another node has a newer corosync.conf. Runs until cancelled."""
     while True:
         await asyncio.sleep(LOOK_S)
         if node.status().ring == NO_RING:

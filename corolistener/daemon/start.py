@@ -1,7 +1,8 @@
 """Waits for the prerequisites of the daemon: this node's address, corosync.conf and the directories.
 
-At boot they may come later than the daemon: an address by DHCP, a directory on another disk. systemd does not start the daemon
-again after a mistake in a file, so only such a mistake ends it.
+At boot, a prerequisite can appear after the daemon has started, such as a DHCP address or a directory on another disk. systemd
+does not restart the daemon after a configuration error. So the daemon waits for anything that is missing, and exits only if a
+file is invalid.
 """
 
 import time
@@ -29,7 +30,10 @@ ANSWER_S = 1.0
 
 
 class Here(NamedTuple):
-    """The facts that the daemon needs to start. `corrected`: the problem with the state directory's mode that was corrected."""
+    """The facts that the daemon needs to start.
+
+    `corrected` describes the wrong permissions of the state directory if they were just fixed, and is None otherwise.
+    """
 
     node: NodeId
     cluster: Cluster
@@ -37,9 +41,9 @@ class Here(NamedTuple):
 
 
 def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
-    """Wait until all prerequisites exist. Return None if `ended` returns true before that. Blocks. Raises ConfigError.
+    """Block until all prerequisites of the daemon exist. Return None if `ended()` becomes true first. Raises ConfigError.
 
-    Before a long wait, it releases the duties of a former process: the other nodes take over after a few seconds.
+    Before waiting, release the duties of the previous daemon process, because the other nodes take over after a few seconds.
     """
     try:
         return _here(settings)
@@ -74,7 +78,8 @@ def _here(settings: Settings) -> Here:
 def whoami(settings: Settings) -> tuple[NodeId, Cluster]:
     """Return this node's id and the facts of corosync.conf. Raises ConfigError, or MissingError if a retry may help.
 
-    A running corosync knows the id, even if the node has lost its address. Without corosync, the id follows from the addresses.
+    The id is read from the running corosync, which works even if the node has lost its address. If corosync is not running, the
+    id is found by matching this machine's addresses against the nodelist.
     """
     path = settings.cluster.corosync_conf
     cluster, text = Versions(path).load()
@@ -87,7 +92,8 @@ def whoami(settings: Settings) -> tuple[NodeId, Cluster]:
 
 
 def _node_of_corosync(facts: Facts) -> NodeId | None:
-    """Return the id that the running corosync has, if it belongs to this nodelist. None if corosync does not answer in time."""
+    """Return the node id of the running corosync; None on timeout, or if corosync's cluster, id or address do not match
+    `facts`."""
     try:
         name, nodeid, address = started(_running_node).result(ANSWER_S)
     except (CsError, TimeoutError):

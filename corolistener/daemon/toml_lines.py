@@ -1,7 +1,7 @@
 """Finds the line of a key in a TOML file. tomllib does not report lines, and administrators need them in error messages.
 
-This is a text search, not a parser: it looks for a key among the lines of its table. If a string of several lines contains
-text that looks like a key, the reported line may be wrong, but nothing else.
+This module searches the lines of the key's table instead of parsing the file. A multi-line string that contains text like a key
+can mislead the search, but the only consequence is a wrong line number.
 """
 
 import re
@@ -38,7 +38,7 @@ def lines_of(text: str) -> dict[tuple[str, ...], int]:
 
 
 def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tuple[str, ...]:
-    """Return the full path of a table. Below an array of tables, it belongs to the newest element."""
+    """Return the full path of a table. A table nested in an array of tables belongs to the array's latest element."""
     for length in range(1, len(table)):
         if table[:length] in elements:
             return (*table[:length], str(elements[table[:length]]), *table[length:])
@@ -46,7 +46,10 @@ def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tup
 
 
 def line_of(text: str, *path: str) -> int:
-    """Return the line of the key at `path`, else of the innermost table around it, else of the first key below it, else 0."""
+    """Return the line number of the key at `path`.
+
+    If the key is not found, fall back to the innermost enclosing table, then to the first key nested under `path`, then to 0.
+    """
     lines = lines_of(text)
     for length in range(len(path), 0, -1):
         if path[:length] in lines:

@@ -1,4 +1,7 @@
-"""The daemon as one of corosync's shutdown trackers. Every call to corosync runs in a thread, because it may block."""
+"""Registers the daemon as a shutdown tracker: a client that corosync asks for consent before shutting down.
+
+Calls to corosync run in a thread, because they may block.
+"""
 
 import asyncio
 import contextlib
@@ -25,7 +28,7 @@ class Tracker:
         self.gone.set()
 
     async def run(self) -> None:
-        """Track corosync, and reconnect after its end. Runs until cancelled."""
+        """Listen for corosync's shutdown requests, and reconnect whenever corosync restarts. Runs until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             with contextlib.suppress(CsError):
@@ -54,10 +57,13 @@ class Tracker:
                 await detached(lambda: handle.reply_to_shutdown(yes))
 
     async def stop_corosync(self, forced: bool) -> None:
-        """Ask corosync to end. It asks all trackers except this one. Raises CsError: Busy if one of them does not agree."""
+        """Ask corosync to shut down. corosync first asks all other shutdown trackers for consent.
+
+        Raises Busy if a tracker objects, and another CsError for other failures.
+        """
         flags = cfg.Shutdown.REGARDLESS if forced else cfg.Shutdown.REQUEST
         if self._handle is None:
-            await asyncio.sleep(2 * AGAIN_S)  # corosync may have just started
+            await asyncio.sleep(2 * AGAIN_S)  # corosync may have just started, so give run() time to connect
         while (handle := self._handle) is not None:
             try:
                 with contextlib.suppress(LibraryUnavailable):  # corosync may end before it answers
@@ -79,8 +85,8 @@ def _tracking() -> cfg.Cfg:
 def vote_is_open() -> bool:
     """Return whether corosync is waiting for votes on a shutdown. Blocks.
 
-    corosync does not announce a cancelled vote. But it asks a new tracker at once if a vote is open. That tracker counts as
-    yes when it closes, so it changes no result.
+    corosync does not announce that a vote was cancelled. So this function registers a temporary tracker, which immediately gets
+    a shutdown request if a vote is open. Closing the temporary tracker counts as a yes, so the probe does not affect the vote.
     """
     try:
         with _tracking() as probe:

@@ -1,5 +1,7 @@
-"""Limits the event loop's time for clients. Their work runs in time slices ("turns"), and heartbeats can run between any
-two."""
+"""Limits the event loop time that is spent on clients.
+
+Work for clients runs in short time slices ("turns"), so that heartbeats can be handled between the slices.
+"""
 
 import asyncio
 import time
@@ -40,7 +42,7 @@ class Turns:
         self._rests_until = max(self._rests_until, asyncio.get_running_loop().time() + seconds)
 
     def charged(self, awaitable: Awaitable[T]) -> Awaitable[T]:
-        """Return an awaitable with the same result whose processor time is charged. Time spent waiting does not count."""
+        """Wrap `awaitable` so that its CPU time counts toward this queue's share. Time spent waiting does not count."""
         return _Charged(awaitable, self)
 
     def _arm(self) -> None:
@@ -49,7 +51,8 @@ class Turns:
 
     def _turn(self) -> None:
         try:
-            if asyncio.get_running_loop().time() >= self._rests_until:  # else time was charged after the timer was set
+            # The pause may have been extended since the timer was set.
+            if asyncio.get_running_loop().time() >= self._rests_until:
                 work, began = next(iter(self._waiting)), time.thread_time()
                 del self._waiting[work]
                 work()

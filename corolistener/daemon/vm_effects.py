@@ -37,8 +37,13 @@ WATCHDOG = "watchdog"
 
 
 class VmEffects:
-    """The effects for VMs. `observe` takes events for the core. `changed` is called when this node's capacity has changed.
-    `kept`: file descriptors of a former process, by name. `device`: the watchdog's device."""
+    """Owns the effects that a node needs for VMs.
+
+    - `observe`: passes an event to the core.
+    - `changed`: is called when this node's capacity has changed.
+    - `device`: the watchdog device.
+    - `kept`: the file descriptors inherited from the previous daemon process, by name.
+    """
 
     def __init__(
         self,
@@ -113,7 +118,8 @@ class VmEffects:
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
 
     def storing(self, ledger: Perform) -> Perform:
-        """Return the effect of lane `store`, which writes ledger and definitions in one order."""
+        """Return the effect for the `store` lane. The ledger and VM definitions share this lane, so their writes stay in
+        order."""
 
         async def perform(action: TicketedAction) -> Outcome:
             if isinstance(action, KeepDefinitions | ReadDefinition):
@@ -183,8 +189,10 @@ class VmEffects:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 
     def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
-        """Update the list of managed VMs and their needs if the ledger has changed. libvirt's hook reads this list, so the list
-        must exist even if no daemon runs."""
+        """Update the list of managed VMs, and pass the VMs' needs to the hypervisor, if the ledger has changed.
+
+        The list is kept in a file, because the libvirt hook must be able to read it even when no daemon is running.
+        """
         if self.hypervisor is not None:
             self.guarded.tell(version, rows)
             if version != self._told:

@@ -1,7 +1,7 @@
 """Reads VMmanager's own settings file: lines `Name value`, `#` comments, and drop-in files in the directory FILE.d.
 
 The last line for a name is used. Drop-ins come after the file, sorted by name, without hidden files and editors' backup files.
-If a user other than root can change a file or directory, it is refused (effects/trust): that user could choose the address.
+Files and directories that a non-root user can modify are rejected (effects/trust), because that user could set the cloud IP.
 """
 
 from pathlib import Path
@@ -15,7 +15,7 @@ MOST = 1 << 20
 
 
 class Given(NamedTuple):
-    """A value, and where it was found."""
+    """A settings value, with the file and line that it was read from."""
 
     value: object
     path: str

@@ -45,19 +45,24 @@ class VoteRequests:
         return roster
 
     async def assign(self, wanted: vote_plans.Votes, progress: Progress) -> Frame:
-        """Give nodes these votes, one transaction for each vote. Returns the last answer. Raises RequestRefused."""
+        """Set the nodes' votes to `wanted`, changing one vote per configuration transaction.
+
+        Returns the answer to the last transaction. Raises RequestRefused.
+        """
         answer: Frame = {"version": self.changeable().config.version}
         for _ in vote_plans.steps(self.changeable(), wanted):
             roster, text = await self._in_force()
-            for node, votes in vote_plans.steps(roster, wanted)[:1]:  # nodes may have been lost since the first plan
+            # Plan again before each step, because nodes may have been lost meanwhile.
+            for node, votes in vote_plans.steps(roster, wanted)[:1]:
                 progress({"code": "votes", "node": node, "votes": votes})
-                # The text keeps its version, so the master refuses it if another change came first.
+                # config_version is left unchanged, so that the master rejects the file as stale if another change came first.
                 answer = await self._change(PushText(with_node_edited(text, node, {"quorum_votes": str(votes)})), progress)
         roster = self._node.core.roster()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
 
     async def _in_force(self) -> tuple[Roster, bytes]:
-        """Return the roster and corosync.conf when all members have the last change and the whole ledger."""
+        """Wait until all members have the latest corosync.conf and ledger, then return the roster and the text of
+        corosync.conf."""
         if not await _becomes(lambda: self.changeable().in_step):
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
@@ -77,7 +82,8 @@ class VoteRequests:
         roster, text = await self._in_force()
         document = parse(text)
         entry = document.entry("quorum.expected_votes")
-        if entry is not None and entry.value not in ("0", str(votes)):  # this key overrides the sum of the nodelist
+        # quorum.expected_votes overrides the sum of the votes in the nodelist, so this key must be updated too.
+        if entry is not None and entry.value not in ("0", str(votes)):
             answer |= await self._change(PushText(replace_value(document, entry, str(votes)).to_bytes()), request.progress)
         elif roster.expected != votes:  # `corosync-quorumtool -e` has raised the expected votes
             await _corosync(partial(membership.set_expected, votes))
@@ -97,7 +103,7 @@ class VoteRequests:
         ring = self._node.status().ring
         await _corosync(partial(membership.kill, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)
-        # The next request must see the new ring, or it would count the votes of this node.
+        # Wait for the new ring. Otherwise the next request would still count the votes of the killed node.
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
         if not await _becomes(lambda: self._node.status().ring != ring, timeout_s):
             raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")

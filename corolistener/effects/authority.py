@@ -16,8 +16,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from corolistener.effects.names import address_of
 
 BEGIN, END = datetime.datetime(1970, 1, 1, 0, 0, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
-"""The validity period of certificates: they never expire (RFC 5280, 4.1.2.5). libvirtd does not start with a certificate that
-is not valid by the machine's clock."""
+"""The validity period of certificates: they never expire (RFC 5280, 4.1.2.5). With a shorter period, a wrong system clock could
+make a certificate invalid, and libvirtd would then refuse to start."""
 SCALAR_BYTES = 31
 """Size of a CA's private key. Every number of this size is below the order of the curve P-256."""
 PEM = serialization.Encoding.PEM
@@ -49,7 +49,7 @@ class Authority:
     def _builder(self, name: x509.Name, key: ec.EllipticCurvePrivateKey, ca: bool) -> x509.CertificateBuilder:
         usage = x509.KeyUsage(
             digital_signature=not ca,
-            key_encipherment=not ca,  # libvirt and QEMU require it, although TLS does not use it with such a key
+            key_encipherment=not ca,  # libvirt and QEMU require this flag, although TLS does not use it with EC keys
             key_cert_sign=ca,
             crl_sign=ca,
             content_commitment=False,

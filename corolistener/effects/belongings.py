@@ -17,7 +17,7 @@ AGAIN_S = 0.02
 
 
 def kill(mark: str, within_s: float) -> tuple[int, ...]:
-    """Kill all processes with this mark, repeatedly. Returns the pids that still exist after `within_s`."""
+    """Kill processes with this mark until all are gone. Returns the pids that still exist after `within_s`."""
     end = time.monotonic() + within_s
     while found := sorted(belonging(mark)):
         if time.monotonic() >= end:
@@ -72,7 +72,7 @@ def _parent(pid: int) -> int | None:
 
 
 def _kill(pid: int) -> None:
-    """Kill a process by pidfd, so that no other process that gets the same number meanwhile is killed."""
+    """Kill a process through a pidfd, so that reuse of the pid during this call cannot redirect the signal."""
     try:
         descriptor = os.pidfd_open(pid)
     except OSError:

@@ -54,8 +54,8 @@ LIBVIRT = Credentials(
 QEMU = Credentials(
     "QEMU", "qemu/ca-cert.pem", ("qemu/server-cert.pem", "qemu/client-cert.pem"), ("qemu/server-key.pem", "qemu/client-key.pem")
 )
-"""QEMU's files, which use a separate CA. A guest that takes over its QEMU process can read QEMU's key. With libvirt's key, that
-guest would become root on every node."""
+"""QEMU's TLS files. QEMU and libvirt use separate CAs, because a guest that takes over its QEMU process can read QEMU's key. If
+libvirt accepted that key, the guest could become root on every node."""
 ALL = (LIBVIRT, QEMU)
 
 
@@ -65,15 +65,18 @@ def ours() -> list[Credentials]:
 
 
 def require_library() -> None:
-    """Raise RequestRefused if no certificate can be made here."""
+    """Raise RequestRefused if the library `cryptography`, which creates the certificates, is not installed."""
     if importlib.util.find_spec("cryptography") is None:
         mend = "apt-get install python3-cryptography, or pip install 'corolistener[vms]'"
         raise RequestRefused("no-library", f"certificates for live migration need Python's cryptography: {mend}")
 
 
 def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str] = ()) -> None:
-    """Let a program trust the CA of each valid shared key. With `addresses`, this node's ring addresses, it also gets a new
-    private key and a certificate from the CA of the key in use. Raises ConfigError (key), RequestRefused, EffectError."""
+    """Write the TLS files of one program, so that the program trusts the CA of each valid shared key.
+
+    If `addresses` (this node's ring addresses) is given, also write a new private key and a certificate. The certificate is
+    signed by the CA of the shared key in use. Raises ConfigError (unusable shared key), RequestRefused or EffectError.
+    """
     require_library()
     from corolistener.effects.authority import Authority
 
@@ -88,9 +91,9 @@ def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str
 
 
 def listen() -> str:
-    """Make libvirt serve its TLS port with the present certificates, now and after a boot. VMs go on running.
+    """Make libvirt serve its TLS port with the current certificates, now and after a reboot. VMs keep running.
 
-    Returns the socket unit if it is new, and libvirt was restarted for it; else "". Raises EffectError.
+    Returns the name of the socket unit if this call enabled the unit and restarted libvirt, otherwise "". Raises EffectError.
     """
     daemon = _listener()
     unit = f"{daemon}-tls.socket"
@@ -103,9 +106,9 @@ def listen() -> str:
 
 
 def reload() -> None:
-    """Make a running libvirt read its certificates again. A restart would end migrations. Raises EffectError.
+    """Make a running libvirt reload its certificates without a restart, which would abort migrations. Raises EffectError.
 
-    QEMU, and libvirt as a client, read theirs for each migration.
+    Only the server needs a reload: QEMU and the libvirt client read their certificates for each migration.
     """
     if not units.systemd():
         return
@@ -123,14 +126,16 @@ def reload() -> None:
 
 
 def stop_listening() -> None:
-    """Close libvirt's TLS port. With that port, libvirt does not start without certificates. Raises EffectError."""
+    """Disable libvirt's TLS port, so that libvirt can start without certificates. Raises EffectError."""
     daemon = _listener()
     units.remove_socket(f"{daemon}.service", f"{daemon}-tls.socket")
 
 
 def remove() -> list[Path]:
-    """Delete the files that corolistener has made, so that the cluster's nodes lose their access to libvirt here. Returns
-    their paths. Raises EffectError."""
+    """Delete the TLS files that corolistener created, and return their paths. Raises EffectError.
+
+    The other nodes then have no access to this node's libvirt.
+    """
     made = ours()
     if LIBVIRT in made and units.systemd():
         stop_listening()
@@ -158,7 +163,7 @@ def _handshake(plain: socket.socket, address: str) -> str:
     try:
         context.load_verify_locations(PKI / LIBVIRT.ca)
         context.load_cert_chain(PKI / LIBVIRT.certificates[1], PKI / LIBVIRT.keys[1], password="")
-    except (FileNotFoundError, ssl.SSLError) as error:  # PermissionError is normal for users other than root
+    except (FileNotFoundError, ssl.SSLError) as error:  # PermissionError is not reported: it is normal for non-root users
         return f"this node has no usable certificate in {PKI / 'libvirt'} ({error.strerror})"
     try:
         with context.wrap_socket(plain, server_hostname=address) as line:

@@ -3,8 +3,8 @@
 confchange/apply describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
 
 A reload is dangerous while a name server is dead: corosync looks up the names of all nodes, and blocks on every node meanwhile.
-So corosync reloads only if a setting that it reads has changed. If only priorities change, each node just tells its corosync
-the new version.
+So corosync reloads only if a setting that it reads has changed. If only priorities change, each node only updates the version
+number in its running corosync.
 """
 
 import contextlib
@@ -33,20 +33,23 @@ class Corosync(Protocol):
     """The requests to corosync. They raise CorolistenerError, CsError or OSError."""
 
     async def reload(self, version: int, names: Sequence[str]) -> None:
-        """Make corosync on every node read its file again, and wait until it runs `version` here. `names`: the ring addresses
-        in the file."""
+        """Make corosync on every node reload its file, and wait until the local corosync uses `version`.
+
+        `names` lists the ring addresses in the file.
+        """
         ...
 
     async def renumber(self, old: int, new: int) -> None:
-        """If corosync here runs version `old`, tell it that this content is now version `new`."""
+        """If the local corosync uses configuration version `old`, change that number to `new` without a reload."""
         ...
 
 
 class ConfigFile:
     """Implements the port `config` for this node's corosync.conf.
 
-    `ours` identifies the content at the start. If the file is edited outside this daemon, the next change causes a reload.
-    `worse(old, new)` returns why corosync would refuse the new file but not the old file, or ''.
+    - `ours`: the id of the file's content at startup, used to detect edits made outside this daemon. After such an edit, the
+      next change causes a reload.
+    - `worse(old, new)`: returns the reason if corosync would refuse the new file but accept the old file, otherwise ''.
     """
 
     def __init__(
@@ -69,10 +72,10 @@ class ConfigFile:
         return self.versions.load()
 
     async def perform(self, action: ConfigAction) -> Outcome:
-        """Carry out the action. Returns FAILED if the file does not allow it; raises EffectError if the system refuses it.
+        """Perform the action. Returns FAILED for a problem with the configuration. Raises EffectError for a system error.
 
-        `cluster` of a DONE outcome describes the file that is in place now (except after a reload, which changes no file).
-        After a cancellation the thread continues, and the next action waits for it at the directory's lock.
+        In a DONE outcome, `cluster` describes the file that is now in place (except after a reload, which changes no file). If
+        the action is cancelled, its thread keeps running. The directory lock makes the next action wait for that thread.
         """
         try:
             before = await detached(self._present) if isinstance(action, InstallConfig | WithdrawConfig) else b""
@@ -101,7 +104,7 @@ class ConfigFile:
 
     async def _renumber(self, before: bytes) -> None:
         """Give corosync the version number of the file that replaced `before`, unless the change needs a reload."""
-        with contextlib.suppress(ConfigError, EffectError, CsError):  # then corosync reloads the file
+        with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
             after = await detached(self.versions.read)
             old, new, ours = config_id(before), config_id(after), self._ours
             self._ours = new

@@ -1,11 +1,12 @@
-"""corosync.conf on this node's disk: the file, its kept earlier versions beside it, and the replacement of the file.
+"""Reads and replaces corosync.conf on this node's disk, and keeps earlier versions in the same directory.
 
-Whenever the machine stops, the file is complete: it is the old one or the new one. Every file is written under another name in
-the same directory, synced and renamed, and then the directory is synced. The old file is first copied to
-`corosync.conf.VERSION`, so the file is never absent. The last ten copies stay. A writer locks the directory, so the daemon and
-`config pull` never write at the same time. A temporary file found under the lock is left over from a crash and may be removed.
+Replacement is atomic: after a crash, the file has either the complete old content or the complete new content. Every file is
+written under another name in the same directory, synced and renamed, and then the directory is synced. The old file is first
+copied to `corosync.conf.VERSION`, so the file is never absent. The last ten copies stay. A writer locks the directory, so the
+daemon and `config pull` never write at the same time. A temporary file found under the lock is left over from a crash and may
+be removed.
 
-Two more files may belong to a version: `.VERSION.edited` is an edit by hand that was replaced, and `.VERSION.undone` records
+Two more files may belong to a version: `.VERSION.edited` is a manual edit that was overwritten, and `.VERSION.undone` records
 why the version was rolled back.
 """
 
@@ -33,18 +34,23 @@ from corolistener.wire.pull import TEXT_MOST
 KEPT_MOST = 10
 FILE_MODE = 0o644
 LOCK_S = 2.0
-"""How long to wait for another writer, which writes two small files."""
+"""Timeout for acquiring the directory lock. It is short, because the lock holder only writes two small files."""
 LOCK_RETRY_S = 0.02
 VERSION = re.compile("0|[1-9][0-9]{0,19}", re.ASCII)
 UNREADABLE = "unreadable"
-"""Replaces the version in the name of a kept file that could not be parsed."""
+"""The suffix that a saved copy of corosync.conf gets in place of a version number if the file cannot be parsed."""
 EDITED, UNDONE = "edited", "undone"
 
 
 @dataclass(frozen=True, slots=True)
 class Undone:
-    """A rollback of `version` to the content of version `to`. `lost`: the nodes whose loss was the reason; empty if it was the
-    quorum. `at`: wall-clock seconds."""
+    """The record of a rollback of corosync.conf.
+
+    - `version`: the version that was rolled back.
+    - `to`: the version whose content was restored.
+    - `lost`: the nodes whose loss caused the rollback. Empty if the cause was the loss of quorum.
+    - `at`: the wall-clock time of the rollback, in seconds.
+    """
 
     version: int
     to: int
@@ -58,7 +64,11 @@ class Undone:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A version of corosync.conf on this disk. `modified` is wall-clock seconds. `current`: this is the file in use."""
+    """A version of corosync.conf on this disk.
+
+    - `modified`: the wall-clock time of the last modification, in seconds.
+    - `current`: True for the file in use, False for a saved copy.
+    """
 
     id: ConfigId
     path: Path
@@ -87,7 +97,7 @@ class Versions:
         return _readable(self.path)[0]
 
     def kept(self, version: int) -> bytes:
-        """The kept file of that version. Raises ConfigError, which lists the kept versions, if there is none."""
+        """Return the saved copy of `version`. If the copy is missing, raises a ConfigError that lists the saved versions."""
         return _kept(self._target(), version)
 
     def log(self) -> list[Version]:
@@ -116,15 +126,21 @@ class Versions:
         return found
 
     def record(self, undone: Undone) -> None:
-        """Record a rollback for as long as its version is kept here. Raises EffectError if it cannot be written."""
+        """Record a rollback. The record exists only as long as the saved copy of the rolled-back version.
+
+        Raises EffectError if the record cannot be written.
+        """
         with self._writing("record") as target:
             if _kept_path(target, undone.version).exists():
                 path = _kept_path(target, f"{undone.version}.{UNDONE}")
                 _put(target, path, msgspec.json.encode(undone) + b"\n", files.Owner(FILE_MODE))
 
     def keep_in_force(self) -> None:
-        """If the file was edited, keep `in_force` under its version: `config diff` compares with it, and a rollback returns to
-        it. Raises EffectError if it cannot be written."""
+        """If the file was edited manually, save the unedited content (`in_force`) under its version number.
+
+        `config diff` compares the file with this copy, and a rollback restores this copy. Raises EffectError if the copy cannot
+        be written.
+        """
         with self._writing("keep") as target:
             self._keep_in_force(target, _present(target))
 
@@ -141,10 +157,10 @@ class Versions:
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
         """Replace the file by `text`, whose id is `config`, if the text is a valid successor on node `me`.
 
-        If the file already has this text, it is only synced. `force` accepts a lower version and another cluster's file. A
-        present file that cannot be parsed does not prevent the installation: it is kept as `.unreadable`. Returns facts for the
-        log entry; EDITED is the path under which an edit by hand was kept. Raises ConfigError if the text must not be
-        installed, EffectError if it cannot be written.
+        If the file already contains this text, the file is only synced. `force` accepts a lower version and another cluster's
+        file. A present file that cannot be parsed does not prevent the installation: it is kept as `.unreadable`. Returns facts
+        for the log entry; the fact EDITED is the path of the saved copy of a manual edit. Raises ConfigError if the text must
+        not be installed, EffectError if it cannot be written.
         """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(self.path), 0, f"the text received is not that of version {config}")
@@ -152,10 +168,10 @@ class Versions:
             current = _present(target)
             edited = self._keep_in_force(target, current)
             if current == text:
-                if edited is not None:  # a withdrawal would overwrite the edit
+                if edited is not None:  # save the manual edit, because withdrawing this version would overwrite it
                     _put(target, _kept_path(target, f"{edited}.{EDITED}"), text, files.owner_of(target.stat()))
                 self.in_force = text
-                files.sync(target)  # the file may be from a run that ended between rename and sync
+                files.sync(target)  # an earlier process may have died between renaming and syncing the file
                 return (("version", str(config.version)), ("present", "already"))
             parsed = _parsed(current)
             facts = validate_successor(None if force or parsed is None else current, text, me, str(self.path))
@@ -243,7 +259,7 @@ def _present(target: Path) -> bytes | None:
 
 
 def _replace(target: Path, current: bytes | None, version: str, text: bytes) -> str:
-    """Keep the present bytes under their version, and write the new text. Returns the name of the kept file, "" if none."""
+    """Save `current` under its version, then write `text`. Returns the name of the saved copy, or "" if no file existed."""
     if current is None:
         _put(target, target, text, files.Owner(FILE_MODE))
         return ""

@@ -14,9 +14,9 @@ from corolistener.coroconf.tree import parse
 from corolistener.errors import ConfigError
 
 LIMIT_S = 1.0
-"""Timeout for running corosync. It looks up names, and a name server may be down."""
+"""Timeout for running corosync, which can hang in a DNS lookup if a name server is down."""
 SILENT = (("to_stderr", "yes"), ("to_logfile", "no"), ("to_syslog", "no"))
-"""The section `logging` for the test run. With the file's own section, corosync would write a misleading exit to its log."""
+"""The `logging` section for `corosync -t`. With the original section, the test would log a misleading exit message."""
 LEAST = (3, 1, 3)
 """The oldest corosync that this program works with."""
 VERSION = re.compile(r"version '(\d+)\.(\d+)\.(\d+)")
@@ -24,7 +24,7 @@ SAID = re.compile(r"error +\[\w+ *\] (?!Corosync Cluster Engine exiting)(.*)")
 
 
 def program() -> str | None:
-    """Return the path of corosync, None if it is not installed. The PATH of an ordinary user lacks its directory."""
+    """Return the path of corosync, or None if it is not installed. Also searches sbin, which is not in a normal user's PATH."""
     return shutil.which("corosync", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
@@ -40,9 +40,9 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
 
 
 def worse(old: bytes, new: bytes) -> str:
-    """Return why corosync would not start with `new` here although it would start with `old`; "" otherwise. Blocks.
+    """Return the reason if corosync on this node would reject `new` but accept `old`, otherwise "". Blocks.
 
-    A node whose old file is also refused must not block a change, and neither must a corosync that gives no answer.
+    So a node does not block a change if its old file is rejected too, or if the test times out.
     """
     why = objection(new)
     with contextlib.suppress(ConfigError):  # `old` cannot be parsed

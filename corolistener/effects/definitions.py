@@ -1,7 +1,8 @@
 """The definition store of this node: files DIRECTORY/VM/SHA256.xml, readable only by root because they may hold secrets.
 
-A file is complete or absent, and its name is the checksum of its content, so it cannot be mistaken for another. The newest KEPT
-of each VM stay. Calls of lane `store` run in a separate thread. `text` blocks: the hypervisor calls it in a thread.
+Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. For each VM, the
+store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. `text` blocks: the hypervisor calls
+it in a thread.
 """
 
 import asyncio
@@ -23,7 +24,8 @@ from corolistener.ids import VmName
 KEPT = 10
 SUFFIX = ".xml"
 LONG = 240
-"""Maximum length of a directory's name in bytes. File systems allow 255. One character of a VM's name can need twelve."""
+"""Maximum length of a directory name in bytes; file systems allow 255. Percent-encoding can expand one character of a VM's name
+to 12 bytes."""
 NAME = "name"
 PREFIX = "vm-"
 """Prefix of a VM's directory, so that a VM's name cannot be a special name such as `..`."""
@@ -127,13 +129,13 @@ class Definitions:
 
 
 def _directory_of(name: VmName) -> str:
-    """The name of a VM's directory. A long name is cut; its checksum distinguishes it from names with the same beginning."""
+    """Return the directory name for a VM. A long name is truncated, and a checksum is appended to keep the result unique."""
     whole = PREFIX + quote(name, safe="")
     return whole if len(whole) <= LONG else f"{whole[: LONG - 65]}~{checksum(name.encode())}"
 
 
 def _name_of(directory: Path) -> VmName:
-    """The name of the VM of a directory. If that name was cut, a file beside the definitions contains the full name."""
+    """Return the name of the VM that owns a directory. If the directory name was truncated, read the file NAME inside it."""
     if "~" in directory.name and (directory / NAME).exists():
         return VmName((directory / NAME).read_text(encoding="utf-8"))
     return VmName(unquote(directory.name.removeprefix(PREFIX)))

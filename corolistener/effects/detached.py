@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 def started(function: Callable[[], T]) -> concurrent.futures.Future[T]:
-    """Start the function and return its future. To give up waiting, drop the future: the function continues alone."""
+    """Run the function in a new thread and return a future. If the caller drops the future, the function keeps running."""
     result: concurrent.futures.Future[T] = concurrent.futures.Future()
     result.set_running_or_notify_cancel()
 
@@ -37,9 +37,10 @@ async def detached(function: Callable[[], T]) -> T:
 
 
 def abandon(status: int) -> None:
-    """If threads still run when the program exits, end with this status before the interpreter frees their state.
+    """Register an exit handler that calls `os._exit(status)` if other threads are still running.
 
-    Python 3.11.2 crashes if such a thread has just started another one.
+    This skips the interpreter's cleanup of thread state. Python 3.11.2 crashes in that cleanup if a running thread has just
+    started another thread.
     """
 
     def end() -> None:

@@ -4,8 +4,9 @@ The programs follow the convention of fence-agents. They read options as lines `
 Exit status 0 is success. For `status`, 0 means on, 2 means off, and any other value means unknown. {node} and {name} in an
 option are replaced by the node's id and name. Options may be passwords, so they are only on stdin, and masked in output.
 
-An agent that reports "off" is believed unless a knet link contradicts it, because a node that is off has no links. knet detects
-a dead link by pings, so a link may outlive its node for a moment. The links are therefore checked repeatedly.
+The result "off" is accepted only if all knet links to the node are down, because a connected link shows that the node still
+runs. knet detects a dead link by pings, so a link can appear connected for a moment after the power-off. The links are
+therefore checked repeatedly.
 """
 
 import asyncio
@@ -28,14 +29,18 @@ SHOWN = 300
 """Maximum length of an agent's last output line in a report, in characters."""
 SECRET = re.compile("pass|secret|token|key|community|auth|cred", re.IGNORECASE)
 TELLTALE = 4
-"""A value of at least this length is masked whatever its option is called. Shorter values (a port, a flag) are not secret, and
-masking them would make messages unreadable."""
+"""Option values of at least this length are always masked in an agent's output. A shorter value is masked only if the option
+name matches SECRET, because masking ports and flags would make messages unreadable."""
 
 Tell = Callable[[str, Mapping[str, str]], None]
 
 
 class Agent(Protocol):
-    """A configured program. `nodes`: ids or names that it can power off. `then`: "on" if they are powered on afterwards."""
+    """The settings of one fence agent.
+
+    - `nodes`: the ids or names of the nodes that the agent can power off.
+    - `then`: "on" if a node is powered on again after it was fenced.
+    """
 
     @property
     def nodes(self) -> tuple[int | str, ...]: ...
@@ -50,7 +55,11 @@ class Agent(Protocol):
 
 
 class Asked(NamedTuple):
-    """An agent's answer about a node's power. `ok`: the agent works and knows the state. `words`: "on", "off", or the error."""
+    """The result of asking a fence agent for a node's power state.
+
+    - `ok`: True if the agent reported the state successfully.
+    - `words`: "on", "off", or the error message.
+    """
 
     program: str
     ok: bool
@@ -58,8 +67,12 @@ class Asked(NamedTuple):
 
 
 class FenceAgents:
-    """The fence agents of this node. `names` maps ids to names of the nodelist. `linked` returns whether a corosync link to a
-    node is connected, and raises EffectError if that is unknown. `tell` writes log entries."""
+    """The fence agents of this node.
+
+    - `names`: maps each node id in the nodelist to the node's name.
+    - `linked`: returns whether a corosync link to a node is connected. Raises EffectError if the link state is unknown.
+    - `tell`: writes a log entry.
+    """
 
     def __init__(
         self,
@@ -101,9 +114,12 @@ class FenceAgents:
         return [each for each in self._agents if any(wanted == node or (name and wanted == name) for wanted in each.nodes)]
 
     async def perform(self, action: Fence | CancelFence) -> Outcome:
-        """Power a node off. Returns DONE if an agent reports "off" and no link contradicts it. If configured, the node is then
-        powered on again; the action does not wait for that. Cancelling the action ends the agent. The CancelFence action
-        that follows powers on a node that was powered off meanwhile. Raises EffectError with the error of each agent."""
+        """Power a node off. Returns DONE if an agent reports "off" and all links to the node are down.
+
+        If configured, the node is then powered on again in the background. Cancelling a Fence action terminates the agent. The
+        node may already be off by then, so the CancelFence action that follows starts the configured power-on. If all agents
+        fail, raises EffectError with the error of each agent.
+        """
         node = action.node
         if isinstance(action, CancelFence):
             async with self._turns.setdefault(node, asyncio.Lock()):
@@ -135,7 +151,7 @@ class FenceAgents:
         raise EffectError("Fence", "; ".join(failures))
 
     async def test(self, node: NodeId) -> list[Asked]:
-        """Ask each agent in turn for the node's power state, and change nothing. Raises EffectError without agents."""
+        """Query the node's power state with each agent, without changing it. Raises EffectError if the node has no agent."""
         if not (levels := self._levels(node)):
             raise EffectError("Fence", f"no fence agent is configured for node {node}")
         found = []
@@ -148,7 +164,7 @@ class FenceAgents:
         return found
 
     async def _switch(self, agent: Agent, node: NodeId, wanted: str) -> int:
-        """Run an agent and return its exit status. Raises EffectError with its last output line unless it succeeded."""
+        """Run an agent and return its exit status. On failure, raises EffectError with the agent's last line of output."""
         options = self._filled(agent, node)
         stdin = "".join(f"{key}={value}\n" for key, value in (("action", wanted), *options))
         try:
@@ -164,7 +180,7 @@ class FenceAgents:
         raise EffectError("Fence", f"{agent.program} {wanted}: {how(program.code)}" + (f": {last}" if last else ""))
 
     def _filled(self, agent: Agent, node: NodeId) -> tuple[tuple[str, str], ...]:
-        """The options for this node. Raises EffectError if an option needs the node's name and it has none."""
+        """Return the agent's options with {node} and {name} filled in. Raises EffectError if a required name is missing."""
         name = self._names.get(node, "")
         if not name and any("{name}" in value for _, value in agent.options):
             raise EffectError(
@@ -207,7 +223,7 @@ class FenceAgents:
         self._rising[node].add_done_callback(lambda _: self._rising.pop(node))
 
     async def _stay_down(self, node: NodeId) -> None:
-        """Cancel a power-on of the node before it is powered off. In the other order the node could end up on."""
+        """Cancel a power-on of the node that is in progress. Otherwise it could complete after the next power-off."""
         if (task := self._rising.get(node)) is not None and task.cancel():
             self._tell("power-on-failed", {"node": str(node), "why": "given up"})
             await asyncio.wait((task,))

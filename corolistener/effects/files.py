@@ -39,10 +39,10 @@ def read(path: Path, most: int, follow: bool = True) -> tuple[bytes, os.stat_res
 
 
 def put(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool = True) -> None:
-    """Replace `target` by a file with these bytes, or leave it unchanged. It is on disk when this returns. Raises OSError.
+    """Atomically replace `target` with `data`. The new file is on disk when this function returns. Raises OSError.
 
-    `temporary` is in the same directory and no other program uses it: a file found there is removed. Without `replace`, an
-    existing target raises FileExistsError.
+    - `temporary`: a path in the same directory that no other program uses. An existing file at this path is removed.
+    - `replace`: if False, an existing target raises FileExistsError.
     """
     with contextlib.suppress(FileNotFoundError):
         temporary.unlink()

@@ -1,8 +1,8 @@
-"""A file that lists the duties that this node's daemon may hold, so they can be released without it (safety.md, rule 4).
+"""A file that lists the duties this node may hold, so that they can be released if the daemon dies (safety.md, rule 4).
 
 The file does not record whether a duty is held, because releasing a duty that is not held succeeds at once. The file is in the
-run directory, so a restart of the machine removes it together with the duties. It is read without any settings. The daemon
-keeps it locked while it runs, and removes it on a graceful leave.
+run directory, so a restart of the machine removes it together with the duties. Reading the file requires no settings. A running
+daemon keeps the file locked, and removes it on a graceful leave.
 """
 
 import fcntl
@@ -19,9 +19,13 @@ NAME = "held.json"
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The duties that a daemon may hold. `address`, `prefix` and `device` are empty if no address follows the master.
-    `invocation`: systemd's id of the daemon's run. `orderly_ms`: time for an orderly stop of the service. `database`: facts for
-    its hook."""
+    """The duties that a daemon may hold.
+
+    - `address`, `prefix`, `device`: the cloud IP. Empty if no cloud IP is configured.
+    - `invocation`: systemd's invocation id for this run of the daemon.
+    - `orderly_ms`: the time allowed for an orderly stop of the service.
+    - `database`: the facts that are passed to the database hook.
+    """
 
     boot: str
     node: int
@@ -70,7 +74,7 @@ class Claim:
 
 
 def left(directory: str) -> Held | None:
-    """The content of the file if no running daemon has it locked. None otherwise, or if there is no readable file."""
+    """Return the content of held.json, or None if the file is missing, unreadable, or locked by a running daemon."""
     try:
         descriptor = os.open(Path(directory, NAME), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except OSError:

@@ -1,10 +1,11 @@
 """The key that the nodes share: how it is read, created, and copied from the cluster to a new node.
 
-It is corolistener's own key (`corolistener config keygen`) if there is one, otherwise corosync's authkey. The authkey is
-already the same on every node if corosync encrypts. Both are raw bytes. A key that others may read or replace is refused. All
-functions block.
+The shared key is corolistener's own key (`corolistener config keygen`) if that file exists, otherwise corosync's authkey. The
+authkey is already the same on every node if corosync encrypts. Both are raw bytes. A key that other users can read or replace
+is refused. All functions block.
 
-During a rotation (effects/rotation), the new key is also in FILE.next, and the replaced one in FILE.previous. All are valid.
+During a rotation (effects/rotation), the new key is also in FILE.next, and the old key in FILE.previous. Both keys are valid
+until the rotation ends.
 """
 
 import contextlib
@@ -23,7 +24,7 @@ AUTHKEY = Path("/etc/corosync/authkey")
 KEY_PATHS = (OWN_KEY, AUTHKEY)
 """The paths where keys are searched; the first that exists is used."""
 KEY_BYTES = {"key": 32, "authkey": 256}
-"""Size of a new key. corosync takes no authkey of less than 128 bytes."""
+"""Size of a new key in bytes. corosync requires an authkey of at least 128 bytes."""
 KEY_LEAST = 16
 """Minimum size of a key in bytes. A shorter key could be guessed."""
 MODES = {"key": 0o600, "authkey": 0o400}
@@ -69,7 +70,7 @@ def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tupl
     places = {role(path): path for path in paths}
     wanted = [(places[key.name], key) for key in keys if key.name in places]
     for path, _ in wanted:
-        retire(path)  # this machine may have been removed from a cluster during a rotation
+        retire(path)  # remove leftover keys, in case this machine left a cluster during a key rotation
     with _changing(paths[0]):
         return tuple(path for path, key in wanted if _installed(path, key))
 
@@ -89,7 +90,7 @@ def offered(path: Path) -> bytes | None:
 
 
 def rotating(paths: Sequence[Path]) -> bool:
-    """Whether a rotation is not finished on this node."""
+    """Whether a key rotation is in progress on this node."""
     return any(next_of(path).exists() for path in paths)
 
 
@@ -109,7 +110,7 @@ def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
 
 
 def offer(path: Path, key: Key) -> None:
-    """Make a new key valid beside the key at `path`. Raises EffectError."""
+    """Store a new key as FILE.next, so that it is accepted in addition to the key at `path`. Raises EffectError."""
     with _changing(path):
         _put(next_of(path), key.secret, MODES[key.name], replace=True)
 

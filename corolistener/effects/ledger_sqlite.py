@@ -42,7 +42,8 @@ SCHEMA = 1
 WAL = "PRAGMA journal_mode = WAL"
 TABLE = """CREATE TABLE ledger (kind TEXT, key TEXT, row TEXT, sum INTEGER, PRIMARY KEY (kind, key)) WITHOUT ROWID"""
 BESIDE = "CREATE TABLE IF NOT EXISTS beside (name TEXT PRIMARY KEY, row TEXT, sum INTEGER) WITHOUT ROWID"
-"""A table with the `marks` of the file, and the versions that other nodes have reported (`heard`). Older programs ignore it."""
+"""A table for metadata: the file's identity (`marks`), and the ledger versions that other nodes have reported (`heard`). Older
+corolistener versions ignore this table."""
 LOCK_S = 2.0
 """How long to wait for an earlier process that still has the file locked."""
 DAMAGES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_FORMAT, sqlite3.SQLITE_ERROR}
@@ -55,10 +56,10 @@ class Damaged(Exception):
 
 
 class LedgerFile:
-    """The ledger in `directory`/ledger.sqlite. The first call opens it, and the next call after a failure opens it again.
+    """The ledger in `directory`/ledger.sqlite. The file is opened on first use, and reopened after a failure.
 
-    `aside` lists the files that were set aside and the reasons, until the caller clears it. `place` is the real path of the
-    file if this is a copy for reading.
+    - `aside`: (path, reason) for each damaged or foreign file that was set aside. The caller clears this list.
+    - `place`: the path of the original file, if this object reads a temporary copy.
     """
 
     def __init__(self, directory: Path, place: Path | None = None) -> None:
@@ -76,10 +77,11 @@ class LedgerFile:
         """The ledger in the file. It is empty if there is no file, or if the file was damaged and has been set aside.
 
         A node that has lost its replica gets the ledger from the other nodes. That is safe as long as a majority without this
-        node still has the committed changes. It counts as one failure, like the loss of a disk.
+        node still has the committed changes. Losing a replica counts as one failure, like the loss of a disk.
 
-        Raises ConfigError for a newer schema. Raises EffectError if there may be a file that cannot be read: another process
-        has it, or the disk does not answer. Starting with an empty ledger would then discard data on purpose.
+        Raises ConfigError for a newer schema. Raises EffectError if reading fails and the file may exist, for example if
+        another process has locked it or the disk does not respond. Starting with an empty ledger in that case could discard
+        valid data.
         """
         try:
             return self._guarded("recall", self._recall)
@@ -132,7 +134,7 @@ class LedgerFile:
     def write(self, action: Record) -> None:
         """Write a change, or the whole ledger, to the disk. If this raises EffectError, the file is unchanged.
 
-        A single change is refused if the file does not contain the version before it.
+        An incremental change is rejected unless the file contains the preceding ledger version.
         """
         try:
             self._guarded("Record", lambda: self._write(action))
@@ -172,8 +174,11 @@ class LedgerFile:
         return next(path for n in range(1, 1 << 30) if not os.path.lexists(path := Path(f"{self.path}.{what}-{n}")))
 
     def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
-        """Write the versions heard from other nodes. Write the marks only with a whole ledger, or if an older program wrote
-        none: a doubtful file stays doubtful until the whole ledger was taken from the other nodes."""
+        """Write the metadata table: the ledger versions that other nodes have reported, and the file's identity marks.
+
+        The marks are written only together with a whole ledger, or if the file is from an older corolistener and has no marks.
+        So a restored or cloned file remains suspect until the whole ledger has been fetched from the other nodes.
+        """
         db.execute(BESIDE)
         if action.whole or not _beside(db)[0].file:
             self._serial = self._serial or secrets.token_hex(8)
@@ -188,7 +193,10 @@ class LedgerFile:
                 db.close()
 
     def _guarded(self, action: str, work: Callable[[], T]) -> T:
-        """Turn system errors into EffectError. After any failure the file is opened again: it may be repaired by then."""
+        """Run `work` and convert system errors to EffectError.
+
+        After a failure, the file is closed. The next call reopens the file, in case the problem has been fixed.
+        """
         try:
             return work()
         except (sqlite3.Error, OSError, EffectError, ConfigError) as error:
@@ -218,7 +226,8 @@ class LedgerFile:
         if not os.path.lexists(self.path):
             self._create()
         self._place = self._ours()
-        self._marks = marks.marks_of(self._marked, "")  # must precede SQLite's lock: closing any descriptor drops all locks
+        # Read the marks before SQLite locks the file: `marks_of` closes a descriptor, which drops all our locks on the file.
+        self._marks = marks.marks_of(self._marked, "")
         db = self._connected()
         schema, application = _number(db, "user_version"), _number(db, "application_id")
         if application != APPLICATION or schema < 1:
@@ -231,7 +240,10 @@ class LedgerFile:
         return db
 
     def _create(self) -> None:
-        """Create an empty ledger file, and remove it on failure. So a file without a ledger is always incomplete."""
+        """Create a file with an empty ledger.
+
+        The file is removed on failure, so an existing file without the ledger table can always be treated as damaged.
+        """
         with files.opened(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
             pass
         try:
@@ -250,7 +262,8 @@ class LedgerFile:
     def _connected(self) -> sqlite3.Connection:
         if self._db is None:
             self._db = db = sqlite3.connect(self.path, timeout=LOCK_S, isolation_level=None, check_same_thread=False)
-            db.text_factory = lambda text: text.decode("utf-8", "surrogateescape")  # the checksum detects damage
+            # Tolerate invalid UTF-8 here. The checksum test detects a damaged row later.
+            db.text_factory = lambda text: text.decode("utf-8", "surrogateescape")
             for pragma in ("locking_mode = EXCLUSIVE", "synchronous = FULL"):
                 db.execute(f"PRAGMA {pragma}").fetchall()
         return self._db
@@ -265,7 +278,7 @@ class LedgerFile:
         return look.st_dev, look.st_ino
 
     def _in_place(self) -> bool:
-        """Whether the paths still name the files that were written. If they were moved, the next start would not find them."""
+        """Whether the database and its WAL are still at their paths. The next daemon would not find files that were moved."""
         try:
             look = os.lstat(self.path)
             os.lstat(f"{self.path}-wal")
@@ -274,7 +287,7 @@ class LedgerFile:
         return (look.st_dev, look.st_ino) == self._place
 
     def _put_aside(self, why: str) -> None:
-        """Rename the file and the files beside it, because an administrator may want to see them."""
+        """Rename the database and its companion files instead of deleting them, so that an administrator can inspect them."""
         there = self._free("damaged")
         for companion in COMPANIONS:
             with contextlib.suppress(FileNotFoundError):
@@ -284,7 +297,7 @@ class LedgerFile:
 
 
 def _examine(db: sqlite3.Connection) -> None:
-    """Check the whole file. Raises Damaged if any part of it is not as it was written."""
+    """Check the whole file. Raises Damaged if any part is corrupt."""
     told = db.execute("PRAGMA quick_check(1)").fetchone()[0]
     if told != "ok":
         raise Damaged(str(told).splitlines()[0])
@@ -293,7 +306,7 @@ def _examine(db: sqlite3.Connection) -> None:
 
 
 def _content(db: sqlite3.Connection) -> list[rows.Row]:
-    """All rows. Raises Damaged if a row is not as it was written."""
+    """Return all rows of the ledger. Raises Damaged if a row is corrupt."""
     found = []
     for kind, key, text, total in db.execute("SELECT kind, key, row, sum FROM ledger"):
         try:

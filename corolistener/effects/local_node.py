@@ -54,7 +54,10 @@ def _in_arp_table(address: str) -> bool:
 
 
 def node_here(nodes: Iterable[NodeFacts], own: Found | None = None) -> NodeId | None:
-    """The first node with a ring address of this machine, None if there is none. Names are looked up last."""
+    """Return the id of the first node whose ring address belongs to this machine, or None.
+
+    Host names are resolved only if no literal IP address matches.
+    """
     here, listed = own_addresses() if own is None else own, tuple(nodes)
     for node in listed:
         if here & {address_of(address) for address in node.addresses}:

@@ -1,8 +1,8 @@
-"""The effect of lane `lock`: the files that tell VMmanager that it may start here, and that it was moved here.
+"""The effect of lane `lock`: lock files that allow VMmanager to start on this node, and signal that it was relocated here.
 
-The directory is /tmp by default, where every user may create files with our names first. A lock file is valid only if it is a
-regular file of ours whose content, a line of JSON, names this node and this boot. This node's older locks are removed. Any
-other file is renamed to `NAME.aside-N`, never followed, opened or removed: an administrator may want to see it.
+The directory is /tmp by default, so any user can create a file with the name of a lock before we do. A lock file is valid only
+if it is a regular file of ours whose content, a line of JSON, names this node and this boot. This node's older locks are
+removed. Any other file is renamed to `NAME.aside-N`, never followed, opened or removed: an administrator may want to see it.
 
 Nothing is synced to the disk, because a lock is valid only in this boot and must not survive a crash.
 
@@ -72,7 +72,7 @@ class LockFiles:
         return Outcome(Result.DONE, facts=facts)
 
     async def found(self) -> tuple[Lock, ...]:
-        """The locks that an earlier process of this boot took."""
+        """Return the locks that an earlier daemon process took since the last boot."""
 
         def look() -> tuple[Lock, ...]:
             return tuple(lock for lock in Lock if _owner(self._path(lock)) == (self._node, self._boot))
@@ -129,7 +129,7 @@ class LockFiles:
 
 
 def _create(path: str, content: bytes) -> Facts:
-    """Create a file that does not exist yet. A full disk does not prevent that: readers only check that the file exists."""
+    """Create a new lock file. On a full disk the file stays empty, which is enough for readers that only test its existence."""
     descriptor = os.open(path, CREATE, 0o600)
     try:
         os.write(descriptor, content)
@@ -164,14 +164,15 @@ def _is_ours(found: os.stat_result) -> bool:
 
 
 def _free_name(path: str) -> str:
-    """A new name for a file that is moved away. Other users cannot predict it and create it first."""
+    """Return a new name for a file that is set aside. The name is hard to predict, so other users cannot take it first."""
     return f"{path}.aside-{time.time_ns()}"
 
 
 def _swap(path: str, aside: str, content: bytes) -> Facts | None:
-    """Create a file at `aside` and exchange it with the one at `path`, so that no other process can create `path` in between.
+    """Create a file at `aside` and atomically swap it with `path`, so that no other process can create `path` in between.
 
-    Returns None on failure: `path` has gone, or is now at `aside` because the file system cannot exchange names (NFS, old ZFS).
+    Returns None if the swap failed, because `path` no longer exists or because the file system cannot swap names (NFS, old
+    ZFS). In the second case, `path` is renamed to `aside`.
     """
     facts = _create(aside, content)
     code = _exchange(aside, path)

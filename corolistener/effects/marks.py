@@ -5,10 +5,11 @@
 | a backup is unpacked, or the file is copied | the inode and its generation, which no copy keeps |
 | the content is copied into the existing file | the counter beside the directory has a newer version |
 | the disk is copied to another machine | machine-id, and the machine's own UUID |
-| the whole disk is reset (snapshot of a virtual machine) | none of these: other nodes remember (core/ledger/witnesses) |
+| the whole disk is reset (snapshot of a virtual machine) | the versions recorded by other nodes (core/ledger/witnesses) |
 
 The counter is the newest version written, in a separate file beside the state directory. It is written after each commit and
-not synced. A power loss may leave an older counter, which proves nothing, but never one that is newer than the ledger.
+not synced. After a power loss, the counter can be older than the ledger, but never newer. So only a newer counter proves that
+the ledger was restored.
 """
 
 import contextlib
@@ -32,8 +33,12 @@ MACHINE = (Path("/etc/machine-id"), Path("/sys/class/dmi/id/product_uuid"))
 
 
 class Marks(NamedTuple):
-    """Marks of a ledger file. `file`: inode and generation. `machine`: a hash of the machine's ids. `serial`: a random number
-    from the creation of the ledger. A mark is '' if it is unknown."""
+    """The values that identify a ledger file. An unknown value is ''.
+
+    - `file`: the inode number and the inode generation.
+    - `machine`: a hash of the machine's ids.
+    - `serial`: a random number that was chosen when the ledger was created.
+    """
 
     file: str = ""
     machine: str = ""
@@ -84,13 +89,13 @@ def difference(was: Marks, now: Marks) -> str:
 
 
 class Counter:
-    """A file with the newest version written, and the serial of its ledger."""
+    """A file that records the last ledger version that this node wrote, and the serial number of that ledger."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def write(self, version: Version, serial: str) -> None:
-        """Write the counter without syncing it. Errors are ignored: without the counter, only one check is missing."""
+        """Write the counter without syncing it. Errors are ignored, because the counter is only one of several checks."""
         body = msgspec.json.encode((serial, version))
         with contextlib.suppress(OSError):
             descriptor = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -117,7 +122,7 @@ class Counter:
         return "", Version()
 
     def contradicts(self, version: Version, serial: str) -> str:
-        """Return why the counter shows that this ledger is outdated or foreign, or '' if the counter does not show that."""
+        """Compare a ledger's version and serial with the counter. Returns why the ledger is outdated or foreign, or ''."""
         known, newest = self.read()
         if known and serial and known != serial:
             return "it is another ledger than the one that this node has written"

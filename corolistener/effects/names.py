@@ -1,7 +1,8 @@
 """Resolves ring addresses to IP addresses, even if the name server is down. The name server may be a VM of this cluster.
 
-corosync resolves the names in its file only when it starts or reloads, and knows the addresses from then on. So it is asked
-first. The resolver is asked at the same time, about all names at once. After LOOK_UP_S, its last good answers are used.
+corosync resolves the names in its file only when it starts or reloads, and then caches the addresses. So addresses from
+corosync are preferred. The system resolver is queried for all names in parallel. If a name is still unresolved after LOOK_UP_S,
+the last successful result for that name is used.
 """
 
 import ipaddress
@@ -24,7 +25,7 @@ T = TypeVar("T")
 LOOK_UP_S = 1.0
 """The longest time that a look-up may take, for any number of names."""
 _known: dict[str, Found] = {}
-"""The last good answer of the resolver to this process, by name."""
+"""Cache of the last successful lookup of each name in this process."""
 
 
 def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
@@ -40,14 +41,17 @@ def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str,
 
 
 def unresolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
-    """Return the names that do not resolve in time. corosync resolves all names at each reload, and blocks meanwhile."""
+    """Return the names that do not resolve in time. Such names would block corosync, which resolves all names at a reload."""
     end = time.monotonic() + within_s
     asked = {name: started(partial(_asked, name)) for name in addresses if name and address_of(name) is None}
     return [name for name, answer in asked.items() if not _until(end, answer)]
 
 
 def names_of_corosync() -> dict[str, Found]:
-    """The names in the nodelist that corosync runs with, and their addresses. Empty if it does not run. Blocks if it hangs."""
+    """Map the host names in the running corosync's nodelist to their addresses.
+
+    Returns an empty dict if corosync is not running. Blocks if corosync hangs.
+    """
     try:
         with Cmap() as values, Cfg() as nodes:
             found = dict[str, Found]()
@@ -72,7 +76,7 @@ def address_of(text: str) -> Address | None:
 
 
 def _address_in_ring(nodes: Cfg, node: int, link: int) -> str:
-    """The address of a node's link, "" if corosync does not know it. Only knet knows the addresses of links above 0."""
+    """Return the address of a node's link, or "" if it is unknown. For links other than 0, only knet reports the address."""
     if link == 0:
         return next(iter(nodes.get_node_addrs(node)), "")
     return next((each.destination for each in nodes.node_status(node).links if each.number == link), "")

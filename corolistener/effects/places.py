@@ -33,8 +33,8 @@ LISTED = 5
 def prepare_state(directory: str) -> str | None:
     """Create the state directory, private to its owner. Returns what was corrected, if anything. Blocks.
 
-    A mode that only lets others read is corrected. A directory that others can write is refused, because they may have put
-    anything into it. Raises ConfigError, MissingError if the directory cannot be created now.
+    If other users can only read the directory, its mode is corrected. If other users can write to the directory, it is
+    rejected, because it could contain planted files. Raises ConfigError, MissingError if the directory cannot be created now.
     """
     path = Path(directory)
     trust.require(path)
@@ -59,7 +59,7 @@ def prepare_state(directory: str) -> str | None:
 
 
 def require_run(directory: str) -> None:
-    """Raise ConfigError if others could replace the daemon's sockets by their own. Blocks."""
+    """Raise ConfigError if other users could replace the daemon's sockets in the run directory. Blocks."""
     trust.require(directory)
     try:
         look = os.stat(directory)
@@ -97,7 +97,10 @@ def _inside(directory: Path) -> Iterator[tuple[str, str]]:
 
 
 def stranger(path: Path) -> str | None:
-    """Why `path` is not a file that this program could have created; None if it is one, or if nothing is there. Blocks."""
+    """Return why the file at `path` cannot have been created by this program. Blocks.
+
+    Returns None if the file passes all checks or does not exist.
+    """
     try:
         look = os.lstat(path)
     except OSError:

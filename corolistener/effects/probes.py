@@ -1,4 +1,4 @@
-"""Checks every few seconds whether this node could take the master's duties, before a takeover (safety.md, rule 17).
+"""Checks every few seconds whether this node could act as master, to find problems before a takeover (safety.md, rule 17).
 
 Each check tests a precondition of the real action: a file can be created in the directories, the device exists, the hook can be
 executed. The checks run in a separate thread, because a hanging disk is one of the problems that they find.
@@ -24,8 +24,7 @@ HANGS_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """The directories, device and programs that a master needs on this node. `device` is '' if no address
-    follows the master."""
+    """The directories, device and programs that a master needs on this node. `device` is '' if no cloud IP is configured."""
 
     directories: tuple[tuple[str, str], ...]
     """The purpose and path of each directory."""
@@ -41,7 +40,11 @@ def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
 
 
 class Probes:
-    """Runs the checks. `observe` is called with each result of `run`. `known` returns problems found elsewhere."""
+    """Periodically checks whether this node could act as master.
+
+    - `observe`: is called with the result of each check in `run`.
+    - `known`: returns problems that other components have found. They are added to each result.
+    """
 
     def __init__(self, needs: Needs, observe: Callable[[Event], None], known: Callable[[], tuple[str, ...]] = tuple) -> None:
         self.needs, self._known = needs, known
@@ -90,7 +93,7 @@ def exists(device: str) -> bool:
 
 
 def _no_unit(unit: str) -> str:
-    """Why systemd could not start a unit; '' if it could, or if systemd does not answer."""
+    """Return why systemd cannot load the unit. Returns '' if the unit can be loaded or if systemd does not respond."""
     words = ["systemctl", "show", "--property=LoadState", "--value", "--", unit]
     try:
         said = subprocess.run(words, capture_output=True, text=True, timeout=ASKING_S, check=False).stdout.strip()
@@ -100,7 +103,10 @@ def _no_unit(unit: str) -> str:
 
 
 def _unwritable(what: str, path: str) -> str:
-    """Why no file can be created in a directory, '' if it can. A full disk does not count: it does not prevent lock files."""
+    """Try to create a file in the directory. Returns the error message, or '' on success.
+
+    A full disk is not reported, because an empty lock file can still be created there.
+    """
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-"):
             return ""

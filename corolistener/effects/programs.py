@@ -1,8 +1,8 @@
 """Runs programs for effects (hooks, fence agents), reads their stderr, and ends them with their child processes.
 
 A program runs in its own session, without terminal, without our descriptors, in an otherwise clean environment, and without our
-protection from the OOM killer. Its stdout is discarded. It may leave processes running, as long as it ends itself. If its
-caller is cancelled, its process group gets SIGTERM, and SIGKILL after GRACE_S.
+protection from the OOM killer. Its stdout is discarded. The program must exit, but may leave background processes running. If
+the calling task is cancelled, the program's process group gets SIGTERM, and SIGKILL after GRACE_S.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ class Programs:
     ) -> "Program":
         """Run a program to its end, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
 
-        Returns only after the program has ended, even if cancelled. `ended` is called before that, in both cases.
+        Even if this call is cancelled, it waits for the program to end and then calls `ended`.
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
@@ -99,11 +99,14 @@ def how(code: int) -> str:
 
 
 class Program:
-    """A running program, and the end of its stderr output. The constructor starts it. Raises OSError.
+    """A running program and the tail of its stderr output. The constructor starts the program or raises OSError.
 
-    `exited` is done when the program has ended; `code` is then its return code as in subprocess. `silent` is done when no
-    process has its stderr open. We do not use asyncio's subprocess: it takes several iterations of the loop to start. If it is
-    cancelled in that time, it kills the program but not the rest of its group.
+    - `exited`: a future that completes when the program has exited.
+    - `code`: the return code after the exit, as in `subprocess`.
+    - `silent`: a future that completes when all processes have closed the stderr pipe.
+
+    We do not use asyncio's subprocess support, which needs several loop iterations to start a program. If the start is
+    cancelled in that time, asyncio kills the program but not the rest of the process group.
     """
 
     def __init__(self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> None:
@@ -136,7 +139,10 @@ class Program:
         self._loop.add_reader(self._stderr, self._hear)
 
     def signal(self, number: int) -> bool:
-        """Signal the process group. Returns False if it is empty. A group's id is not reused while it has a member."""
+        """Send a signal to the process group. Returns False if the group is empty.
+
+        The group id stays valid after the program has exited, because the kernel does not reuse it while the group has members.
+        """
         try:
             os.killpg(self._process.pid, number)
         except ProcessLookupError:
@@ -214,7 +220,7 @@ async def _outlast(task: "asyncio.Task[Program]") -> None:
         except asyncio.CancelledError:
             pass
     if not task.cancelled():
-        task.exception()  # retrieve the exception: the program could not be run, and no caller waits any more
+        task.exception()  # keep asyncio from logging a failed start, because the caller was cancelled
 
 
 @contextmanager

@@ -5,9 +5,9 @@ node with the shared key. If no node answers in time, corosync starts with the p
 is normal that there is no cluster yet.
 
 A new node has neither file nor key. It asks one member (`--from`). Either an administrator copied the key to it, or it has a
-token that `corolistener node add` printed on that member; then the answer contains the keys, once. The token proves that the
-operator wants this machine to join. So any earlier file, such as the distribution's default, is replaced whatever cluster it
-names, and kept as a version.
+token that `corolistener node add` printed on that member; with a token, the member sends the keys, but only once. The token
+proves that the operator wants this machine to join. So any earlier file, such as the distribution's default, is saved as an old
+version and replaced, even if it belongs to another cluster.
 """
 
 import asyncio
@@ -37,11 +37,11 @@ from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 
 TIMEOUT_S = 5.0
-"""The longest delay of a node's start if no node answers."""
+"""Timeout of a pull. It limits how long this node's startup is delayed if no other node answers."""
 DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
-"""The failure reason if a node received the request but did not answer. It may still have added or removed a node."""
+"""The failure reason if the connection closed without a reply. A requested change of the nodelist may still have been made."""
 
 
 class Pulled(Enum):
@@ -55,8 +55,11 @@ class Pulled(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Newcomer:
-    """This machine, which wants to join. `ring`: its ring addresses, one for each link; empty: the address from which it asks.
-    `corosync`: the version that is installed here."""
+    """Describes this machine when it asks to join a cluster.
+
+    - `ring`: the machine's ring addresses, one per link. If empty, the source address of the request is used.
+    - `corosync`: the installed version of corosync.
+    """
 
     ring: tuple[str, ...]
     name: str
@@ -72,13 +75,19 @@ class Newcomer:
 class Pull:
     """The parameters of a pull.
 
-    `conf` is this node's own file. The first of `key_paths` that exists is the shared key. `source` is the only address to ask,
-    instead of those in the own file. `token` was printed by `node add`. `force` accepts an older file and another cluster's
-    file. `me` is this node's id if the machine's addresses do not show it. `settings`: also fetch the settings file of
-    `source`, and write it to this path. An earlier file is kept as `.old`. `newcomer`: with a token, ask the member to add this
-    machine to the nodelist; `ring` may be empty for the address from which the question comes. `events`: also fetch these
-    events of each node's store (effects/store/sharing). `leaver`: ask the member to remove this node, which has left the ring.
-    `rotation`: ask the member to do this step of a key rotation.
+    - `conf`: the path of this node's corosync.conf.
+    - `key_paths`: the possible paths of the shared key. The first existing file is used.
+    - `source`: if set, only this address is asked, instead of the addresses in `conf`.
+    - `token`: a join token that `node add` has printed.
+    - `force`: if True, an older file or another cluster's file is accepted.
+    - `me`: this node's id, if it cannot be derived from the machine's addresses.
+    - `settings`: if set, the settings file of `source` is also fetched and written to this path. An existing file is kept as
+      `.old`.
+    - `newcomer`: asks the member to add this machine to the nodelist. Requires a token. If `newcomer.ring` is empty, the source
+      address of the request becomes the ring address.
+    - `events`: an encoded query for events from each node's store (effects/store/sharing).
+    - `leaver`: the id of a node that has left the ring. The member is asked to remove that node from the nodelist.
+    - `rotation`: a step of a key rotation that the member is asked to perform.
     """
 
     conf: Path
@@ -98,10 +107,14 @@ class Pull:
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """An authentic answer. `id` names `text`, the file of `node`. `here` is this machine's id in it. `keys` came with it.
+    """An authenticated answer from the node `node`.
 
-    `ahead_s`: by how many seconds at least the node's clock is ahead of this machine's, or behind if negative. 0 if the clocks
-    may be equal: the answer itself takes time. `hears`: the nodes that the corosync of `node` hears.
+    - `text`, `id`: the content and the id of that node's corosync.conf.
+    - `here`: this machine's node id in that file.
+    - `keys`: the shared keys that were sent with the answer.
+    - `ahead_s`: the minimum number of seconds by which that node's clock is ahead of ours (negative if behind). It is 0 if the
+      round-trip time can explain the difference.
+    - `hears`: the nodes from which corosync on that node receives packets.
     """
 
     address: str
@@ -118,8 +131,13 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class PullResult:
-    """The report of a pull. `failures` are (address, reason); `warnings` are sentences; `keys` are the files written, and
-    `settings` is the settings file if it was written."""
+    """The report of a pull.
+
+    - `failures`: (address, reason) for each failed request.
+    - `warnings`: messages for the operator.
+    - `keys`: the paths of the key files that were written.
+    - `settings`: the path of the settings file, if it was written.
+    """
 
     result: Pulled
     local: ConfigId | None
@@ -133,7 +151,7 @@ class PullResult:
 
 @dataclass(frozen=True, slots=True)
 class Local:
-    """This node's own file, if it can be used."""
+    """This node's own corosync.conf, successfully read and parsed."""
 
     id: ConfigId
     text: bytes
@@ -184,10 +202,12 @@ def compare(wanted: Pull) -> PullResult:
 
 
 def ask_removal(wanted: Pull, me: NodeId) -> None:
-    """Ask the source, or else the other nodes one after the other, to remove this node from the nodelist. With a token, only a
-    node that was added when it joined is removed.
+    """Ask a member to remove this node from the nodelist.
 
-    Raises RequestRefused with all reasons, ConfigError (own file or key unusable).
+    The request goes to `wanted.source` if set, otherwise to each other node in turn until a request succeeds. A request with a
+    token can only remove a node that was added to the nodelist by its own join request.
+
+    Raises RequestRefused with the reasons of all failures, or ConfigError if the local file or key is unusable.
     """
     wanted, reasons = replace(wanted, leaver=me, me=me, newcomer=None, settings=None), list[str]()
     for address in itertools.chain(*_addresses(wanted, _local(wanted))):
@@ -222,7 +242,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
 
 
 def _local(wanted: Pull) -> Local | None:
-    """Read the local corosync.conf. If it is unusable, return None if a source is given, and otherwise raise ConfigError."""
+    """Read the local corosync.conf. If it is unusable, raises ConfigError, or returns None if `wanted.source` is set."""
     try:
         text = Versions(wanted.conf).read()
         facts = read_facts(parse(text, str(wanted.conf)))
@@ -289,7 +309,7 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 async def _exchange(address: str, asker: Asker) -> Answered:
     try:
-        async with asyncio.timeout(TIMEOUT_S):  # connecting gets a shorter timeout than the addition of a node
+        async with asyncio.timeout(TIMEOUT_S):  # connect quickly, even if the overall timeout is long enough to add a node
             reader, writer = await _connected(address, asker.port)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
@@ -338,7 +358,7 @@ def _ahead(theirs: float, asked: float, answered: float) -> float:
 
 
 async def _connected(address: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A connection to the first IP address of the name that accepts one. Raises OSError."""
+    """Resolve `address` and try each of its IP addresses in turn. Returns the first successful connection. Raises OSError."""
     found = sorted(map(str, (await detached(lambda: resolved([address])))[address]))
     if not found:
         raise OSError("the name is not known")
@@ -401,7 +421,7 @@ def _install_settings(path: Path, text: bytes) -> Path | None:
         if not text:
             return None
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        files.put(path, text, files.Owner(0o600), _beside(path))  # it may contain passwords
+        files.put(path, text, files.Owner(0o600), _beside(path))  # mode 0600, because the settings may contain passwords
     except OSError as error:
         raise EffectError("settings", files.words(error, path)) from None
     return path

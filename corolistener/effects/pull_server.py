@@ -26,9 +26,9 @@ from corolistener.wire.pull import TOKENS_MOST
 
 CLIENTS_MOST = 16
 CLIENT_S = 5.0
-"""Timeout of a whole exchange: a client does not wait longer."""
+"""Timeout of a whole exchange with a client. By default, the client itself gives up after the same time."""
 ADMIT_S = 90.0
-"""Timeout of an exchange in which a node is added to the nodelist. Nodes are added one after the other."""
+"""Timeout of an exchange that changes the nodelist or the keys. It is long, because joining nodes are added one at a time."""
 TOKEN_S = 3600
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """linux/in.h, linux/in6.h: listen on an address that no interface has yet."""
@@ -41,8 +41,11 @@ def boottime_s() -> float:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A valid join token. `uses`: how many more nodes may use it. `adds`: if True, these nodes are added to the nodelist.
-    Otherwise they must already be listed."""
+    """A valid join token.
+
+    - `uses`: the number of nodes that can still join with this token.
+    - `adds`: True if a joining node is added to the nodelist, False if the node must already be listed.
+    """
 
     secret: bytes
     end_s: float
@@ -58,8 +61,11 @@ class Tokens:
         self._valid: dict[bytes, Token] = {}
 
     def new(self, adds: int = 0) -> str:
-        """A new token, which the operator copies to the new node. It is valid for one node that is in the nodelist, or for
-        `adds` nodes that are added to it."""
+        """Create a token, which the operator copies to the new node.
+
+        If `adds` is 0, the token is valid for one node that is already in the nodelist. Otherwise the token is valid for `adds`
+        nodes, which are added to the nodelist when they join.
+        """
         token = wire.new_token()
         while len(self._valid) >= TOKENS_MOST:
             del self._valid[next(iter(self._valid))]
@@ -87,7 +93,7 @@ class Tokens:
 
 
 class Refused(Exception):
-    """The client gets no file. The arguments are a stable code and the reason."""
+    """The client's request is rejected. The arguments are a stable error code and the reason."""
 
 
 @dataclass(slots=True)
@@ -102,13 +108,15 @@ class Counts:
 
 
 class PullServer:
-    """Serves the bytes that `current` returns, to clients that know `keys[0]` or a token of `tokens`. Clients that ask for it
-    also get the settings file that `settings` returns; empty: there is none. `hears` returns the nodes that this node's
-    corosync hears. `events` returns the events that a client asked for (effects/store/sharing).
+    """Serves corosync.conf to clients that authenticate with `keys[0]` or with a join token from `tokens`.
 
-    All four are called in a thread, so they may block. They may raise CorolistenerError or OSError.
+    - `current`: returns the content of corosync.conf.
+    - `settings`: returns the settings file for clients that request it, or b"" if no such file exists.
+    - `hears`: returns the nodes from which the local corosync receives packets.
+    - `events`: returns the events that match a client's query (effects/store/sharing).
+    - `keyring`: if given, enables key rotation and determines which keys are valid.
 
-    With a `keyring`, the keys can be rotated: the keyring then determines which keys are valid.
+    The four callbacks run in a thread, so they are allowed to block. They can raise CorolistenerError or OSError.
     """
 
     def __init__(
@@ -123,11 +131,11 @@ class PullServer:
     ) -> None:
         self.tokens = Tokens()
         self.admit: Callable[[wire.Newcomer, bool], Awaitable[None]] | None = None
-        """Callback that checks a joining machine. If its second argument is True, it also adds the machine to the nodelist. It
-        raises RequestRefused."""
+        """Callback that checks a joining machine, and raises RequestRefused to reject it. If the second argument is True, the
+        callback also adds the machine to the nodelist."""
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
-        """Callback that removes a departed node from the nodelist. If its second argument is True, it removes only a node that
-        `admit` has added. It raises RequestRefused."""
+        """Callback that removes a departed node from the nodelist, or raises RequestRefused. If the second argument is True,
+        only a node that `admit` has added can be removed."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
         self._events, self._keyring = events, keyring
@@ -137,7 +145,7 @@ class PullServer:
     async def start(self, addresses: Iterable[str], port: int = wire.PORT) -> tuple[tuple[str, int], ...]:
         """Listen on every address, even if no interface has it yet. Names are resolved. Port 0 selects a free port.
 
-        Returns the actual (address, port) pairs. If one address cannot be used, raises EffectError and listens on none.
+        Returns the actual (address, port) pairs. If any address is unusable, closes all sockets and raises EffectError.
         """
         places: list[tuple[str, int]] = []
         try:
@@ -207,7 +215,7 @@ class PullServer:
         await writer.drain()
 
     async def _answer(self, greeting: wire.Greeting, question: wire.Question, limit: asyncio.Timeout) -> wire.Answer:
-        """The answer to an authorized question. Raises Refused for any other question."""
+        """Authenticate and execute a request, and return the answer. Raises Refused if the request is rejected."""
         secret, token = self._authorized(greeting, question)
         joins = token is not None and not question.leaver
         if joins and self._keyring is not None and self._keyring.rotating:

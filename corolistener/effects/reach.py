@@ -22,7 +22,7 @@ Place = tuple[str, int]
 
 
 class Reached(Enum):
-    """The result of connecting to a TCP port. CLOSED: the machine answers that no program listens."""
+    """The result of connecting to a TCP port. CLOSED means that the connection was refused."""
 
     OPEN = "open"
     CLOSED = "closed"
@@ -52,9 +52,9 @@ async def _connect(place: Place, timeout_s: float) -> Reached:
 
 
 def silent_links() -> tuple[tuple[NodeId, int], ...]:
-    """Return the links (node, number) on which corosync's pings get no answer, sorted; () with another transport than knet.
+    """Return the sorted (node, link number) pairs of the links on which corosync's pings get no answer.
 
-    Raises EffectError if corosync does not report it.
+    The result is empty if the transport is not knet. Raises EffectError if corosync's statistics cannot be read.
     """
     try:
         with Cmap(Map.STATS) as counters:
@@ -71,7 +71,7 @@ def silent_links() -> tuple[tuple[NodeId, int], ...]:
 
 
 def taken(address: Address, port: int, kind: socket.SocketKind) -> str:
-    """Return why no program can listen on a port of this machine now; "" if it is free."""
+    """Try to bind a local port. Returns the error message, or "" if the port is free."""
     with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, kind) as probe:
         if kind is socket.SOCK_STREAM:  # closed connections (TIME_WAIT) must not make the port look busy
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

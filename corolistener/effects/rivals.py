@@ -1,5 +1,7 @@
-"""Finds other programs that start and move VMs on this machine: with two of them, a VM could run twice. Also finds the
-addresses that Pacemaker holds. Blocks."""
+"""Finds other cluster managers that start and move VMs on this machine, and the IP addresses that Pacemaker holds. Blocks.
+
+If two programs manage the same VM, the VM could run twice.
+"""
 
 import re
 from collections.abc import Iterator
@@ -19,7 +21,7 @@ PROXMOX = Path("/etc/pve/ha/resources.cfg")
 
 
 class Rival(NamedTuple):
-    """Another program that manages VMs. `mend`: instructions to remove the VMs from its control without stopping them."""
+    """Another program that manages VMs. `mend` explains how to take the VMs out of that program's control while they run."""
 
     name: str
     vms: tuple[str, ...]
@@ -40,12 +42,12 @@ def rivals() -> Iterator[Rival]:
 
 
 def addresses() -> dict[str, str]:
-    """Return the resources with which Pacemaker holds IP addresses, by address. Raises ConfigError as `rivals` does."""
+    """Map each IP address that Pacemaker manages to its resource id. Raises ConfigError as `rivals` does."""
     return {given.get("value", "?"): each.get("id", "?") for each in _pacemakers(ADDRESSES) for given in each.iterfind(IP)}
 
 
 def _pacemakers(agents: tuple[str, ...]) -> list[ElementTree.Element]:
-    """The resources of these agents in Pacemaker's configuration; [] if it does not run."""
+    """Return the Pacemaker resources that use one of these resource agents, or [] if Pacemaker is not running."""
     text = _text(PACEMAKER) if _runs(DAEMON) else ""
     try:
         primitives = ElementTree.fromstring(text).iter("primitive") if text else ()

@@ -1,7 +1,7 @@
 """One node's part in `config keygen --rotate` (docs/decisions/0033). Blocks.
 
-Every step is idempotent, and its result is in files: a rotation continues after any crash. All nodes finish a step before one
-of them gets the next. So each node always accepts the key and the certificate that any other node uses.
+Every step is idempotent, and stores its result on disk, so a rotation can be resumed after any crash. All nodes finish a step
+before any node starts the next step. So each node always accepts the key and the certificate that any other node uses.
 """
 
 import threading
@@ -28,10 +28,12 @@ def ring_key(document: Document) -> Path | None:
 
 
 class Keyring:
-    """The shared keys of node `me`, as they were after the last step. `conf`: its corosync.conf. Raises ConfigError.
+    """The shared keys of node `me`, reloaded after each rotation step. The constructor can raise ConfigError.
 
-    `keys`: the keys in use. `valid`: the secrets that authenticate requests of other nodes. `rotating`: a
-    rotation is not finished.
+    - `conf`: the path of the node's corosync.conf.
+    - `keys`: the keys in use.
+    - `valid`: the secrets that are accepted in requests from other nodes.
+    - `rotating`: True while a rotation is in progress.
     """
 
     def __init__(self, paths: Sequence[Path], conf: Path, me: NodeId) -> None:
@@ -45,7 +47,10 @@ class Keyring:
         self.rotating = keys.rotating(self._paths)
 
     def take(self, rotation: Rotation) -> None:
-        """Perform one rotation step. Raises RequestRefused if this node's files do not allow it; ConfigError, EffectError."""
+        """Perform one step of a key rotation.
+
+        Raises RequestRefused if this node's files are in the wrong state for the step. Also raises ConfigError or EffectError.
+        """
         with self._turn:
             try:
                 self._take(rotation)
@@ -80,7 +85,7 @@ class Keyring:
 
 
 def _objection(step: Step, path: Path, key: Key, ring: Path | None) -> str:
-    """Why this step must not happen to the key at `path`; "" if it may. `ring`: the file that corosync reads."""
+    """Return why this rotation step is rejected for the key at `path`, or "". `ring` is the key file that corosync reads."""
     offered = keys.offered(path)
     if offered not in (None, key.secret):
         return f"another rotation is not finished there: type {AGAIN} on that node"

@@ -1,8 +1,8 @@
 """The effect of lane `service`: controls the manager that runs only on the master. It uses hooks that can be replaced.
 
 The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets the facts as JSON on stdin, and
-as text in COROLISTENER_* variables of an otherwise clean environment. Exit status 0 means done, 75 try again later. Any other
-status is a failure, and the last line on stderr gives the reason. effects/programs runs and ends hooks.
+as text in COROLISTENER_* variables of an otherwise clean environment. Exit status 0 means done, and 75 means try again later.
+Any other status is a failure, and the last line on stderr gives the reason. effects/programs runs and ends hooks.
 """
 
 import asyncio
@@ -23,14 +23,14 @@ from corolistener.errors import EffectError
 
 STATUS_S = 10.0
 KILL_S = 2.0
-"""Timeout of each part of a kill: the processes with our mark, and the hook's `kill`."""
+"""Timeout for each of the two ways to kill the service: killing the marked processes, and running the hook's `kill`."""
 RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
 OUTPUT_MOST = 1000
-"""Characters from the end of a hook's stderr that are logged."""
+"""Maximum number of characters of a hook's stderr that are logged. Longer output is cut at the beginning."""
 DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
-"""How long a failed promotion is reported as a problem of this node. Only the next promotion can show that
-the cause is gone."""
+"""How long a failed database promotion is reported as a problem of this node. The report must expire, because only another
+promotion attempt can show that the cause is fixed."""
 NO_REPLICA = (
     "this node has `replication: off`, so the service waits for a node with a replica;"
     " to use old data that is here, run `corolistener node edit NODE --replication on`"
@@ -54,11 +54,15 @@ class Programs(Protocol):
 
 
 class Service:
-    """Runs one hook at a time: a stop begins only after a cancelled start has really ended. A kill does not wait.
+    """Runs the hooks of the service, one at a time.
 
-    `mark` is in the environment of hooks and of all processes that they start. `database`: the facts for the hook that controls
-    the service's PostgreSQL server, and its path (`database_hook`). Empty: the service has no such server. `facts`: values from
-    the settings that every hook gets. `say` writes a log entry: its code, and its fields as keywords.
+    For example, a stop begins only after the hook of a cancelled start has exited. Only `kill` does not wait for other hooks.
+
+    - `mark`: a value in the environment that identifies the hooks and all processes that they start.
+    - `database`: the facts for the hook that controls the service's PostgreSQL server, including the path of that hook
+      (`database_hook`). Empty if the service has no such server.
+    - `facts`: values from the settings that are passed to every hook.
+    - `say`: writes a log entry, given the log code and the fields as keyword arguments.
     """
 
     def __init__(
@@ -158,7 +162,11 @@ class Service:
         return Outcome(Result.DONE) if code == 0 else Outcome(Result.FAILED, _ended(hook, "kill", code, last))
 
     async def _kill(self, reason: str) -> Outcome:
-        """Kill the marked processes, run the hook's `kill` for unmarked processes (a unit), then kill new marked processes."""
+        """Kill the service in three steps.
+
+        First kill the processes that have our mark in their environment. Then run the hook's `kill`, which handles unmarked
+        processes such as a systemd unit. Finally kill any marked processes that have appeared meanwhile.
+        """
         hook = self._programs.hook
         await asyncio.to_thread(self._kill_marked)
         try:
@@ -171,7 +179,7 @@ class Service:
             return Outcome(Result.FAILED, f"killed, and still there: process {', '.join(map(str, left))}")
         if code == 0:
             return Outcome(Result.DONE)
-        # An older hook does not know `kill`. If its status reports that nothing runs, the kill has succeeded.
+        # Older hooks do not support `kill`. The kill still counts as successful if `status` reports a stopped service.
         if await self._runs(hook, {}, KILL_S):
             return Outcome(Result.FAILED, _ended(hook, "kill", code, last))
         return Outcome(Result.DONE)
@@ -186,7 +194,7 @@ class Service:
         return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
 
     async def _runs(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
-        """Return whether the hook's `status` exits with 0 (running) or 3 (stopped), as in LSB. Raises EffectError otherwise."""
+        """Run the hook's `status`. Returns True for exit code 0 and False for 3, as in LSB. Otherwise raises EffectError."""
         try:
             async with asyncio.timeout(within_s):
                 code, last = await self._run("status", hook, "status", facts, self._mark)
@@ -214,7 +222,10 @@ class Service:
     async def _hooked(
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]
     ) -> tuple[int, str]:
-        """Run a hook to its end, even if cancelled. Returns its exit status (negative: signal) and last line of stderr."""
+        """Run a hook. Returns its exit status (negative for a signal) and its last line of stderr.
+
+        If this call is cancelled, it terminates the hook and waits for the hook to exit.
+        """
         environment, stdin = self.inputs(verb, more)
         began = time.monotonic()
 

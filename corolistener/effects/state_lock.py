@@ -17,7 +17,10 @@ until it calls exec."""
 
 @contextlib.contextmanager
 def owning(directory: str) -> Iterator[None]:
-    """Lock the directory itself, which also works on a full or read-only disk. Blocks. Raises EffectError if it is locked."""
+    """Hold a lock on the state directory. Blocks. Raises EffectError if another daemon holds the lock.
+
+    The directory itself is locked, because a lock file could not be created on a full or read-only disk.
+    """
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # a file system without locks must not keep the node out of the cluster
             _lock(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)

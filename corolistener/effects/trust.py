@@ -3,8 +3,9 @@
 The daemon reads settings and runs hooks and agents as root, so a user who can change or replace one of them can become root. A
 path is trusted if every part of it is trusted: each directory from / on, each symbolic link, the file.
 
-Programs are checked when the settings are read, at start and at a reload, and not before each call. Only root can change a
-trusted path later, and a stop of the service must not fail because an administrator has typed a wrong chmod.
+Programs are checked when the settings are read, at start and at a reload, and not before each call. This is sufficient, because
+only root can change a trusted path later. It also ensures that an administrator's wrong chmod cannot prevent a stop of the
+service.
 """
 
 import errno
@@ -102,8 +103,8 @@ def _walk(path: str) -> str | None:
 def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
     """Return why one path component is not trusted, or None. `around` is the directory that contains it.
 
-    In a sticky directory that others may write, such as /tmp, other users can rename only their own files. But they may create
-    a hard link there to a file of root's that was never meant to be used in that place.
+    In a sticky directory that others may write, such as /tmp, other users can rename only their own files. But they can plant a
+    hard link to an unrelated root-owned file, so hard-linked files in such a directory are rejected.
     """
     if look.st_uid not in (0, os.geteuid()):
         if stat.S_ISLNK(look.st_mode):
@@ -134,7 +135,7 @@ def _linked(path: str, look: os.stat_result, around: os.stat_result) -> str | No
 
 
 def _writers(look: os.stat_result) -> str:
-    """The users who can write besides the owner, in words."""
+    """Describe who can write to the file besides its owner, for use in an error message."""
     if look.st_mode & stat.S_IWOTH:
         return "every user"
     try:
@@ -152,7 +153,7 @@ def user(uid: int) -> str:
 
 
 def _interpreter(program: str) -> str | None:
-    """The interpreter of a script, None for any other file. O_NONBLOCK prevents a pipe in its place from blocking us."""
+    """Return the interpreter of a script, or None for any other file. O_NONBLOCK avoids hanging if the path is a pipe."""
     try:
         descriptor = os.open(program, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:

@@ -60,7 +60,8 @@ def restart_running(*units: str) -> None:
 
 def add_socket(service: str, socket: str) -> None:
     """Enable an additional socket of a service, and restart the service. On failure, undoes this and raises EffectError."""
-    # A socket does not start while its service runs, and any client starts a stopped service. So one job must start both.
+    # systemd does not start a socket while its service runs. Stopping the service first is unreliable, because any client
+    # activates the service again. So a single systemd job must start both units.
     _must("enable", "--no-reload", socket)
     try:
         _must("add-wants", service, socket)
@@ -90,14 +91,17 @@ def observe(which: Sequence[str] = UNITS) -> Before:
 
 
 def withdraw(before: Before, which: Sequence[str] = UNITS) -> None:
-    """Stop the units, and disable each that was not enabled before. Raises EffectError. After that, files can be restored."""
+    """Stop the units, and disable each unit that was not enabled before. Raises EffectError.
+
+    Call this before restoring the configuration files.
+    """
     _run("stop", *reversed(which))
     for unit in set(which) - before.enabled:
         _run("disable", unit)
 
 
 def resume(before: Before) -> None:
-    """Start the units that ran before, with the files that are there now. Raises EffectError."""
+    """Start the units that were active in `before`, with the current configuration files. Raises EffectError."""
     _must("daemon-reload")
     for unit in UNITS:
         if unit in before.active:
@@ -105,10 +109,14 @@ def resume(before: Before) -> None:
 
 
 def restart(which: Sequence[str] = UNITS, only_start: bool = False) -> None:
-    """Enable the units, and restart them, or start those that do not run. Returns when they run. Raises EffectError."""
+    """Enable and restart the units, and wait until they run. Raises EffectError.
+
+    If `only_start` is True, units that already run are not restarted.
+    """
     _must("daemon-reload")
     _must("enable", *which)
-    # One by one, so that the error names the unit. A restart of corosync restarts the daemon too (PartOf=).
+    # Handle one unit at a time, so that an error names the failed unit. Only the first unit needs a restart, because restarting
+    # corosync also restarts the daemon (PartOf=).
     for unit in which:
         _must("start" if only_start or unit != which[0] else "restart", unit)
 
@@ -130,13 +138,15 @@ def stops_corosync() -> bool:
 
 
 def stop_corosync() -> None:
-    """Stop corosync until it is started again, but not the daemon, which a normal stop would also stop (PartOf= in its unit).
-    Raises EffectError."""
+    """Stop corosync, but keep the daemon running. Raises EffectError.
+
+    A normal stop would also stop the daemon, because of PartOf= in the daemon's unit.
+    """
     _must(ALONE, "stop", UNITS[0])
 
 
 def start_corosync() -> None:
-    """Start corosync. Returns before it runs, because it first pulls the newest corosync.conf. Raises EffectError."""
+    """Start corosync without waiting, because its startup first pulls the newest corosync.conf. Raises EffectError."""
     _must(ALONE, "start", "--no-block", UNITS[0])
 
 

@@ -25,8 +25,10 @@ VENDORS = (
 
 
 def weakness(identity: str) -> str:
-    """Return why this node's clock and watchdog are not a sufficient proof, or ''. `identity` is the name of the watchdog, or
-    '' if the node has no watchdog."""
+    """Return why this node's clock and watchdog cannot guarantee a timely reset, or '' if no weakness is found.
+
+    `identity` is the name of the watchdog, or '' if the node has no watchdog.
+    """
     if any(word in identity.lower() for word in SOFTWARE):
         return f"{identity} is a software watchdog: it stands still when the kernel hangs"
     return "this node is a virtual machine: its clock and its watchdog stand still when it is suspended" if virtual() else ""
@@ -39,7 +41,7 @@ def identity(device: str) -> str:
 
 
 def virtual() -> bool:
-    """Whether this machine is virtual. Xen's first domain also runs on a hypervisor, but does not count as virtual."""
+    """Whether this machine is virtual. Xen's dom0 also runs on a hypervisor, but does not count as virtual."""
     if "control_d" in _text(XEN):
         return False
     flags = next((line.split() for line in _text(CPUINFO).splitlines() if line.startswith("flags")), [])

@@ -1,12 +1,12 @@
 """The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
 
-- Once armed, it is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the core has told the other nodes what
-  they may rely on. If anything else ends this process (an error, SIGKILL, a restart), the watchdog keeps running.
-- Opening and closing a device feed it. If a process crashed and restarted again and again, these feeds would keep a machine
-  alive whose VMs are not managed. So systemd keeps the descriptor during a restart, and taking it back feeds nothing.
-- A feed is one short call, but it runs in a separate thread: some drivers (IPMI) wait for slow hardware, and the loop must not.
-  The thread never feeds by itself. A feed that would have to wait for the previous one is refused, because it would come later
-  than permitted.
+- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the other nodes rely on the reset
+  that the core has promised. If this process ends without disarming (an error, SIGKILL, a restart), the watchdog keeps running.
+- Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although the VMs are no
+  longer managed. So systemd holds the descriptor during a restart, and the new process takes it over without a feed.
+- A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
+  the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
+  queued feed would happen later than permitted.
 """
 
 import asyncio
@@ -25,7 +25,8 @@ from corolistener.errors import EffectError
 T = TypeVar("T")
 Facts = tuple[tuple[str, str], ...]
 PRIORITY = 1
-"""Real-time priority of the thread, equal to the loop's. A normal thread would feed late if VMs keep every processor busy."""
+"""Real-time priority of the watchdog thread, the same as for the event loop. At normal priority, feeds would be late when VMs
+keep every processor busy."""
 
 
 class Mode(Enum):
@@ -38,10 +39,12 @@ class Mode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """An armed watchdog. `timeout_ms` was read back from the device.
+    """An armed watchdog.
 
-    `adopted`: it was armed before, and has not been fed now. `stoppable` False: only a reset ends it (nowayout). `descriptor`
-    can be kept for the next process; None if the watchdog survives a restart in another way.
+    - `timeout_ms`: the timeout that was read back from the device.
+    - `adopted`: True if the watchdog was already armed, and was taken over without a feed.
+    - `stoppable`: False if the watchdog cannot be disarmed (nowayout).
+    - `descriptor`: the file descriptor to keep for the next process, or None if the watchdog survives a restart in another way.
     """
 
     identity: str
@@ -57,7 +60,7 @@ class Device(Protocol):
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
         """Arm the device, with this timeout if possible. Or take over the descriptor `kept`, without feeding.
 
-        A device that the end of this process would stop is refused and stopped again.
+        If the device would stop when this process exits, the device is disarmed and rejected.
         """
 
     def feed(self) -> None:
@@ -71,11 +74,14 @@ class Device(Protocol):
 
 
 class Watchdog:
-    """This machine's watchdog, if it has one. After `open`, `found` describes it as facts for a log entry.
+    """This machine's watchdog, if the machine has one.
 
-    `kept` is the descriptor that an earlier process left. `keep` stores one for the next process (False: not stored), and
-    `forget` removes it; both may block briefly. A timeout must be longer than `longer_than_ms`, because a restart of the daemon
-    may take that long. A watchdog with a shorter one is stopped and released, if it can be stopped.
+    - `longer_than_ms`: the maximum duration of a daemon restart. The watchdog's timeout must be longer. Otherwise a newly armed
+      watchdog is stopped and released, if it can be stopped.
+    - `kept`: the file descriptor that an earlier process left.
+    - `keep`: stores a descriptor for the next process, and returns False if it was not stored. Can block briefly.
+    - `forget`: removes the stored descriptor. Can block briefly.
+    - `found`: describes the watchdog as facts for a log entry. It is set by `open`.
     """
 
     def __init__(
@@ -164,7 +170,10 @@ class Watchdog:
         return taken
 
     def _disarm(self) -> None:
-        """Stop the device, then release it. If the process dies in between, the device is stopped, or resets the machine."""
+        """Stop the device, then release it.
+
+        If the process dies between the two steps, the device either is already stopped or will reset the machine.
+        """
         self._device.stop()
         self._armed = False
         self._forget()
@@ -172,7 +181,7 @@ class Watchdog:
 
 
 def _go_before_others() -> None:
-    with contextlib.suppress(OSError):  # if this is not permitted, the loop has the same problem and reports it
+    with contextlib.suppress(OSError):  # if real-time priority is denied, the event loop fails to get it too and logs that
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
 
 

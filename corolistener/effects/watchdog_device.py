@@ -2,13 +2,13 @@
 
 Why the device is used in this way:
 
-- WDIOC_SETTIMEOUT feeds, as opening and closing do, so a device that is taken over keeps its timeout.
-- WDIOC_SETOPTIONS with WDIOS_ENABLECARD arms a stopped device and does not affect an armed one. So a device is armed again if
-  its process died after stopping it and before releasing it, and no other device is fed.
-- WDIOS_DISABLECARD stops the device at once, even if other processes have a descriptor, and reports a refusal. Then follows the
-  magic close, because only that stops devices whose driver knows no options.
-- A device that is armed and was not handed over is left alone. Opening it would feed it, again and again if a daemon keeps
-  crashing.
+- WDIOC_SETTIMEOUT feeds the device, as opening and closing do. So we do not set the timeout of a device that we take over.
+- WDIOC_SETOPTIONS with WDIOS_ENABLECARD arms a stopped device, but does not feed an armed device. We use this call when we take
+  over a device, in case the previous process died between stopping and releasing the device.
+- WDIOS_DISABLECARD stops the device at once, even if other processes have a descriptor, and returns an error if stopping is not
+  allowed. The magic close follows, because it is the only way to stop a device whose driver does not support WDIOC_SETOPTIONS.
+- We do not open an armed device whose descriptor was not handed over. Opening feeds the device, so a daemon in a crash loop
+  would prevent the reset.
 """
 
 import contextlib
@@ -86,10 +86,11 @@ class DeviceFile:
                 why = f"{self._path} cannot be stopped (nowayout): the machine will be reset"
                 raise EffectError("stop", why) from error
             if error.errno not in UNKNOWN:
-                raise self._refusal("stop", error) from error  # otherwise the magic close stops the device
+                # Only an unsupported ioctl is tolerated, because the magic close in `release` stops such a device.
+                raise self._refusal("stop", error) from error
 
     def release(self) -> None:
-        """Close the device after writing the magic character, which permits it to stop."""
+        """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
         descriptor, self._descriptor = self._open(), None
         with contextlib.suppress(OSError):  # the device has gone, so there is nothing to stop
             os.write(descriptor, MAGIC)
@@ -108,7 +109,7 @@ class DeviceFile:
         self._descriptor = kept
         os.set_inheritable(kept, False)
         _, identity = self._support()
-        with contextlib.suppress(OSError):  # if the driver supports no options, the device is still armed
+        with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
             self._set(WDIOS_ENABLECARD)
         return Taken(identity, self._timeout_ms(), True, not _nowayout(kept), kept)
 
@@ -122,7 +123,7 @@ class DeviceFile:
             raise EffectError("take", f"{identity} cannot be fed (no WDIOF_KEEPALIVEPING)")
         if options & WDIOF_SETTIMEOUT:
             with contextlib.suppress(OSError):  # the value may be out of range; the actual timeout is read back
-                # Whole seconds, rounded up, because a timeout shorter than a restart would be of no use.
+                # Round up to whole seconds. Rounding down could make the timeout shorter than a restart of the daemon.
                 fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
         return Taken(identity, self._timeout_ms(), False, not nowayout, descriptor)
 
@@ -157,7 +158,7 @@ def _nowayout(descriptor: int) -> bool:
 
 
 def _told(device: int, name: str) -> str | None:
-    """An attribute of a watchdog in sysfs, None if the kernel has none (old drivers, no CONFIG_WATCHDOG_SYSFS)."""
+    """Read a watchdog's sysfs attribute. Returns None if the attribute is missing (old drivers, no CONFIG_WATCHDOG_SYSFS)."""
     known = f"/sys/dev/char/{os.major(device)}:{os.minor(device)}"
     directory = SYSFS / "watchdog0" if device == FIRST else Path(known)
     try:

@@ -39,7 +39,10 @@ class Segment:
 
 
 def snapshot(state: State) -> State:
-    """Return a copy that later steps do not change. Frozen objects are shared: they are most of a state, which is large."""
+    """Return a copy of the state that later steps do not change.
+
+    Immutable objects are shared instead of copied. This saves time, because a state is large and mostly immutable.
+    """
     return cast(State, _copied(state))
 
 
@@ -70,7 +73,10 @@ class Journal:
 
     @contextlib.contextmanager
     def followed(self, follower: Callable[[Entry], None]) -> Iterator[None]:
-        """Call `follower` with the steps of the newer segment, then after each step. It must be quick and must not raise."""
+        """Call `follower` with each step of the newer segment, and then with each new step until the context exits.
+
+        `follower` must be quick and must not raise.
+        """
         for entry in self.newer.entries:
             follower(entry)
         self._follower = follower
@@ -128,9 +134,10 @@ def _is_step(entry: object) -> TypeGuard[tuple[Instant, Event, tuple[Action, ...
 
 
 def replay(segment: Segment) -> Iterator[tuple[Entry, tuple[Action, ...]]]:
-    """Yield every kept step, with the actions that a new core returns for it now. They differ only if program or file changed.
+    """Replay the recorded steps on a new core. Yield each step together with the actions that the new core returns.
 
-    If a step raises an exception (usually the reason why the journal was saved), it yields one note and is the last step.
+    The new actions differ from the recorded actions only if the code or the journal file has changed. If a step raises an
+    exception (usually the reason why the journal was saved), the step is yielded with a single log entry, and the replay ends.
     """
     core = Core(segment.state.config)
     core.state = snapshot(segment.state)

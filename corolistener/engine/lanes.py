@@ -44,8 +44,8 @@ DEADLINES_MS: dict[Family, int] = {
     "corosync": 5_000,
 }
 MIGRATION_MS = COPY_MS = 3_600_000
-"""Timeouts of a migration and of a copy of the database: large VMs and databases take a long time. While a migration is in
-flight, the VM must not count as being here."""
+"""Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
+A migration must not time out early: while it is in flight, the VM must not be treated as staying on this node."""
 KILL_MS = 5_000
 """Timeout of a kill. It is short, because a kill that hangs must be retried soon."""
 MOST = 64
@@ -60,7 +60,10 @@ def until_of(action: TicketedAction) -> Until | None:
 
 
 def preemptible(action: TicketedAction) -> bool:
-    """Return whether a releasing action cancels this one: it acquires something, or it must not delay suspending a VM."""
+    """Return whether a releasing action cancels `action`.
+
+    That is true for acquiring actions, and for actions that would otherwise delay the suspension of a VM.
+    """
     return until_of(action) is not None or isinstance(action, MarkVm | ShutDownVm | EditVm)
 
 
@@ -72,7 +75,7 @@ def releases(action: TicketedAction) -> bool:
 
 
 def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
-    """Return whether an action ends an earlier one of its lane that has not ended yet."""
+    """Return whether `action` cancels `earlier`, an unfinished action in the same lane."""
     if isinstance(action, KillService) or isinstance(earlier, BackgroundAction):
         return True
     return releases(action) and preemptible(earlier)
@@ -100,7 +103,7 @@ class Lane:
         self.advance(ring, now)
 
     def _supersede(self, action: TicketedAction) -> None:
-        """End the earlier actions that this one cancels."""
+        """End the running and waiting actions that `action` cancels."""
         ended = [each for each in self.waiting if cancels(action, each)]
         self.waiting = deque(each for each in self.waiting if each not in ended)
         if self.running is not None and cancels(action, self.running):

@@ -13,20 +13,23 @@ Cancel = Callable[[], None]
 
 
 class Effect(Protocol):
-    """Carries out the actions of one lane.
+    """Executes the actions of one lane.
 
-    `start` begins the action and returns at once. `finish` must be called exactly once, from the loop, and never from inside
-    the stack frame in which another action is started. `Cancel` stops the action or the wait for it (a timeout, or a releasing
-    action); a later `finish` is ignored.
+    `start` begins the action and returns at once. The effect must call `finish` exactly once, from the event loop, and never
+    from within the `start` call of another action.
+
+    `start` returns a cancel function, which stops the action or at least stops waiting for it. The lane calls that function
+    after a timeout, or when a releasing action preempts the running action. A later call of `finish` is ignored.
     """
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel: ...
 
 
 class Ring(Protocol):
-    """The group. `send` returns False if the ring cannot take these bytes now; then the engine retries.
+    """Sends bytes to the group.
 
-    `message`: the message that these bytes complete; None if more of its parts follow.
+    `send` returns False if the ring cannot accept the bytes now; the engine then retries. The argument `message` is the message
+    that the bytes complete, or None if more parts of the message follow.
     """
 
     def send(self, data: bytes, message: Message | None) -> bool: ...

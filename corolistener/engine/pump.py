@@ -32,7 +32,7 @@ SEND_AGAIN_MS = 20
 
 
 def escaped(name: str, error: Exception) -> InvariantViolation:
-    """Return the InvariantViolation for an unexpected exception. It ends all decisions."""
+    """Convert an unexpected exception into an InvariantViolation, which makes the core stop deciding."""
     where = traceback.extract_tb(error.__traceback__)[-1]
     return InvariantViolation(name, f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})")
 
@@ -51,10 +51,12 @@ NO_EFFECT = NoEffect()
 class Pump:
     """Runs one core with its lanes and its journal.
 
-    `broken`: the violation that ended all decisions, if any. Then everything is released, and the core only keeps VMs
-    suspended. The driver must leave the group and report from time to time which nodes are in it (core/broken). `steps`: the
-    number of events that the core has processed; the watchdog of the process depends on it. `run` and `post` raise no
-    exception. Any error inside them leads to `give_up`, because a loop that died silently would keep its duties.
+    - `broken`: the invariant violation that stopped the core, or None. After a violation, all duties are released and the core
+      only keeps VMs suspended. The driver must then leave the group, and periodically report the group's members (core/broken).
+    - `steps`: the number of events that the core has processed. The process watchdog uses this number to detect progress.
+
+    `run` and `post` never raise. Any error inside them leads to `give_up`, because a node whose event loop died silently would
+    keep its duties.
     """
 
     def __init__(
@@ -78,7 +80,10 @@ class Pump:
         self.lanes: dict[str, Lane] = {}
 
     def post(self, event: Heard) -> None:
-        """Append an event to the queue. If MOST_EVENTS events wait, `run` is no longer called, so the node becomes broken."""
+        """Append an event to the queue.
+
+        A full queue (MOST_EVENTS) means that the driver has stopped calling `run`. The node is then marked as broken.
+        """
         if len(self.events) < MOST_EVENTS:
             self.events.append(event)
         else:
@@ -149,7 +154,10 @@ class Pump:
         self._let_go(now)
 
     def _step_broken(self, event: Event, now: Instant) -> None:
-        """Keep VMs suspended, and feed the watchdog while that is certain. If this fails too, the watchdog is not fed."""
+        """Run one step of a broken node: keep the VMs suspended, and feed the watchdog while they are confirmed suspended.
+
+        If this step raises too, the exception is ignored and the watchdog is not fed.
+        """
         with contextlib.suppress(Exception):
             for action in self.core.step(event, now):
                 self._dispatch(action, now)

@@ -34,7 +34,7 @@ of 1000 bytes (measured limit: 830 bytes)."""
 UNKNOWN_MS = 500
 """How long a long message waits for a new daemon's first message (ms), which shows whether that daemon supports parts."""
 TOLD_EVERY = 8
-"""The number of received parts for which the core gets one `Speaking` event."""
+"""The core gets one `Speaking` event each time this number of parts of a long message has arrived."""
 ASK_AGAIN_MS = 20
 
 
@@ -60,7 +60,7 @@ def heard(sender: NodeId, data: bytes, pid: int = 0) -> Delivered | BadMessage |
 
 
 class Frame(NamedTuple):
-    """Bytes that the ring gets in one call. `message`: the message that they complete, None if more parts follow."""
+    """The bytes for one call of `Ring.send`. `message` is the message that the bytes complete, or None if more parts follow."""
 
     data: bytes
     message: Message | None
@@ -68,7 +68,11 @@ class Frame(NamedTuple):
 
 @dataclass(slots=True)
 class Long:
-    """A long message in flight. It is done when its last part has come back; it may have to start again."""
+    """A long message that is being sent in parts.
+
+    Sending is complete when the last part has been delivered back to this node. Until then, a membership change can restart the
+    message from its first part.
+    """
 
     message: Message
     frames: deque[bytes]
@@ -85,8 +89,11 @@ class Parts:
 
 
 class Speech:
-    """Sends and receives for one node. `pid`: this process, 0 if nothing else on this node sends. `decode`: wire.decode, or a
-    cached version of it in the simulator, where many nodes receive the same bytes."""
+    """Sends and receives the messages of one node.
+
+    - `pid`: the id of this process; 0 if no other process on this node sends to the group.
+    - `decode`: `wire.decode`. The simulator passes a caching version, because many of its nodes receive the same bytes.
+    """
 
     def __init__(self, me: NodeId, pid: int = 0, decode: Callable[[bytes, NodeId], Message | Part] = wire.decode) -> None:
         self.me, self.pid, self.decode = me, pid, decode
@@ -98,9 +105,10 @@ class Speech:
         self.number = 0
         self.level: dict[NodeId, int] = {}
         self.unknown: dict[NodeId, Instant] = {}
-        """Members that have sent nothing yet, and since when they are present."""
+        """The members that have sent nothing yet, each with the time at which it was first seen in the group."""
         self.partial: dict[tuple[NodeId, int], Parts] = {}
-        """Incomplete messages by node and process: another process of a node may send between two parts from the daemon."""
+        """Incomplete messages, keyed by node and process id. The process id is needed because another process on the sender's
+        node can send a message between two parts from the daemon."""
         self.joined = False
         """This process is in the group."""
 
@@ -129,7 +137,8 @@ class Speech:
         if self.unknown:  # do this first, because `looks_again` must not return an instant in the past
             self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
         if self.beat is not None:
-            # The heartbeat waits only while an older heartbeat and another frame have not come back after a ring change.
+            # A heartbeat nearly always fits. It waits only after a ring change, while both an older heartbeat and another frame
+            # are still in flight.
             return self._if_room(self.beat, PACKET_MOST)
         if self.long is None and self.waiting and not self._begin():
             return None
@@ -175,7 +184,8 @@ class Speech:
 
     @property
     def looks_again(self) -> Instant | None:
-        """When a long message stops waiting for the first messages of new daemons; None if none waits."""
+        """The time at which a long message stops waiting to learn the protocol level of new daemons; None if no message is
+        waiting for that."""
         if not self.unknown or self.long is not None or not self.waiting or len(self.waiting[0][1]) <= SHORT_MOST:
             return None
         return Instant(max(self.unknown.values()) + UNKNOWN_MS)
@@ -183,7 +193,7 @@ class Speech:
     # Receiving
 
     def taken(self, event: Heard, now: Instant) -> Event | None:
-        """Return the event for the core, or None if it concerns only this class."""
+        """Process a received event or part. Return the event to pass to the core, or None if there is nothing to pass on."""
         match event:
             case Piece(sender, part, pid):
                 return self._part(sender, part, pid)
@@ -214,7 +224,10 @@ class Speech:
         return sender == self.me and (not pid or not self.pid or pid == self.pid)
 
     def _back(self) -> None:
-        """Remove the oldest frame in flight: it has come back. Undecodable messages do not count: another program sent them."""
+        """Stop tracking the oldest frame in flight, because it has been delivered back to this node.
+
+        This method is not called for undecodable messages, because those come from another program.
+        """
         if self.on_their_way:
             self.on_their_way.popleft()
 
@@ -258,7 +271,7 @@ class Speech:
         known = bool(self.pid and event.processes)
         joins = self.me in event.joined and not (known and self.joined)  # otherwise another process of this node joined
         self.joined = (self.me, self.pid) in event.processes if known else self.me in event.members
-        if joins:  # this node was in no group, so earlier messages reach no member
+        if joins:  # this process was not in the group before, so its earlier messages reach no member
             self.forget()
         for node in event.members if joins else event.joined:
             self.level.pop(node, None)
@@ -268,9 +281,9 @@ class Speech:
             self._begin_anew()
 
     def _begin_anew(self) -> None:
-        """Discard incomplete messages and restart our own, because a daemon may have joined in the middle of them.
+        """Discard partly received messages and restart the long message being sent: a new daemon may have missed some parts.
 
-        A message whose only part is in flight is not restarted: it will be complete for all members.
+        A message whose only part is in flight is not restarted, because all members will receive it whole.
         """
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):

@@ -1,2 +1,5 @@
-"""The simulator: whole clusters in virtual time, their faults and their checkers. It drives the real engine and core. All
-external systems are virtual, so it uses nothing of `effects` and `daemon`, and no clock of the machine."""
+"""The simulator: runs whole clusters in virtual time, injects faults and checks the safety rules.
+
+The simulator drives the real engine and core. All external systems are simulated, so this package uses neither `effects` nor
+`daemon`, and never reads the real clock.
+"""

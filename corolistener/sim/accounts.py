@@ -1,6 +1,6 @@
-"""Independent calculations for checkers: majorities of votes, and where a VM fits. Nothing here asks the core.
+"""Calculations for the checkers, independent of the core: majorities of votes, and the nodes on which a VM fits.
 
-A checker that used the core's own planner or majority would excuse exactly the errors in them. For example, a planner that
+A checker that reused the core's planner or majority calculation would miss the bugs in that code. For example, a planner that
 refuses every placement would make every stopped VM look correct.
 """
 
@@ -23,7 +23,7 @@ CPU_OVERCOMMIT = 16
 
 
 def votes(world: "World", nodes: Collection[NodeId]) -> int:
-    """Return the votes that these nodes have in the file with which the world began."""
+    """Return the total votes of these nodes according to the initial corosync.conf."""
     return _votes(world.options.quorum, nodes)
 
 
@@ -32,7 +32,7 @@ def _votes(options: QuorumOptions, nodes: Collection[NodeId]) -> int:
 
 
 def voters(world: "World") -> frozenset[NodeId]:
-    """Return the nodes that the newest file on any disk lists."""
+    """Return the nodes listed in the newest corosync.conf on any disk."""
     return _newest(tuple(machine.disk.text for machine in world.machines.values())).intersection(world.machines)
 
 
@@ -55,16 +55,20 @@ def kept(world: "World", nodes: Collection[NodeId]) -> bool:
 
 
 def irreplaceable(world: "World", nodes: Collection[NodeId]) -> bool:
-    """Return whether these nodes are a majority of all nodes that ever had the ledger. The others must wait for them."""
+    """Return whether `nodes` have a majority of the votes of all nodes that ever had the ledger. If so, the rest of the cluster
+    cannot continue without `nodes`."""
     known = {node for machine in world.machines.values() for node in machine.memory.ledger.known}
     return 2 * votes(world, known & set(nodes)) > votes(world, known)
 
 
 def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
-    """Return whether every majority knows the content of these disks.
+    """Return whether data stored on the nodes `disks` is durable: every possible majority includes one of these nodes.
 
-    The disks must be a majority of the nodes in their newest ledger. They must still be a majority if one nodelist is added to
-    these nodes: the list on one of the disks, or on the node `asked`. A stricter rule is wrong while the nodelist changes.
+    `disks` must have a majority of the votes in both of the following sets:
+    - the nodes recorded in the newest ledger on `disks`;
+    - the same nodes plus the nodelist of one corosync.conf, which can be the file of `asked` or of any node in `disks`.
+
+    A stricter rule would report false violations while the nodelist changes.
     """
     if not disks:
         return False
@@ -76,7 +80,11 @@ def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
 
 @lru_cache(maxsize=512)
 def most(options: QuorumOptions, nodes: tuple[NodeId, ...], device: bool, every: frozenset[NodeId]) -> bool:
-    """Return whether these nodes have a majority of the votes of `every`. `device`: the quorum device votes for them."""
+    """Return whether `nodes` have a majority of all votes.
+
+    - `device`: True if the quorum device votes for `nodes`.
+    - `every`: all nodes that have votes.
+    """
     more = options.device
     return 2 * (_votes(options, every & set(nodes)) + more * device) > _votes(options, every) + more
 
@@ -101,15 +109,15 @@ def _in_most(
     own: frozenset[NodeId],
     known: frozenset[NodeId],
 ) -> bool:
-    # While one node is being added or removed, either list is valid: their majorities have a node in common.
+    # While one node is being added or removed, both the old and the new nodelist are valid, because their majorities overlap.
     lists = (every, own) if len(every ^ own) == 1 else (every,)
     return any(most(options, nodes, device, each | known) for each in lists)
 
 
 def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
-    """Return a member that could take this lost VM and the VMs that must share its node; None if they fit nowhere.
+    """Return a member with room for this lost VM and for the VMs that must run on the same node; None if no member has room.
 
-    A row that is `on` uses capacity on each of its holders. Other lost VMs use no capacity.
+    A VM whose ledger row is `on` uses capacity on each node in the row's `holders`. Other lost VMs use no capacity.
     """
     rows = [each for each in ledger.placements.values() if each.on]
     unit = _unit(row, [each for each in rows if _lost(each, members)])
@@ -117,13 +125,13 @@ def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Pl
     there = [(each.vm, node) for each in rows if each.vm.name not in names for node in each.holders if node in members]
     groups = [group for vm in unit for group in vm.apart]
     if len(set(groups)) < len(groups):
-        return None  # two VMs must be together and also apart
+        return None  # contradictory rules: two VMs must share a node and must also run on different nodes
     able = (node for node in sorted(members) if node not in ledger.maintenance)
     return next((node for node in able if _takes(estate, node, unit, there)), None)
 
 
 def fits_on(estate: "Estate", ledger: Ledger, row: Placed, node: NodeId) -> bool:
-    """Return whether this VM may be on this node, beside all other VMs."""
+    """Return whether capacity and placement rules allow this VM on this node, given the placements of all other VMs."""
     others = [each for each in ledger.placements.values() if each.on and each is not row]
     return _takes(estate, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
 

@@ -1,7 +1,7 @@
-"""Virtual fence agents: programs that switch a machine off over a management network, which simulated cuts never reach.
+"""Virtual fence agents: programs that switch a machine off over a management network, which partitions do not affect.
 
-They never report a false success: if an agent returns DONE, the machine is off. They can fail, hang, or time out after they
-have succeeded.
+An agent never reports a false success: if it returns DONE, the machine is off. An agent can fail, hang, or time out after it
+has switched the machine off.
 """
 
 from collections.abc import Callable
@@ -35,7 +35,10 @@ class Agent:
         self.latency_ms: int | None = None
 
     def start(self, alive: Callable[[], bool], finish: Finish) -> Cancel:
-        """Run the program once, on a machine that exists while `alive` is true. A cancel may come too late."""
+        """Run the fence agent once, and return a function that cancels the run.
+
+        `alive` returns whether the machine that runs the agent is still up. A cancelled agent may still switch its target off.
+        """
         over = False
         manner = self.manner
 

@@ -17,9 +17,14 @@ HANDOVER_MS = (800, 200, 3000)
 
 
 class Arbiter:
-    """The arbiter. `holder`: the ring that has its vote. `works`: it is reachable. `tell`: a callback for changed votes.
+    """The arbiter of the quorum device, which decides which ring gets the device's vote.
 
-    The former holder is told that it lost the vote before another ring gets it. A broken ring delivers no more messages.
+    - `holder`: the ring that has the vote, or None.
+    - `works`: True if the arbiter is reachable.
+    - `tell`: a callback that notifies a node when the votes of its ring have changed.
+
+    The former holder is notified that it lost the vote before another ring gets the vote. A broken ring delivers no more
+    messages.
     """
 
     def __init__(self, totem: "Totem", heap: Heap, chance: Chance, tell: Callable[[NodeId], None]) -> None:
@@ -29,13 +34,16 @@ class Arbiter:
         self._free_at = 0
 
     def formed(self, ring: "Ring", former: "list[Ring]") -> None:
-        """A ring has formed from nodes of `former` rings. It gets the vote at once if the holder is one of them or is gone."""
+        """Handle a new ring, formed from nodes of the `former` rings.
+
+        The new ring gets the device's vote at once if one of the `former` rings had the vote, or if no existing ring has it.
+        """
         if self.works and (self.holder in former or self._holder() is None) and self.heap.now >= self._free_at:
             self._grant(ring)
         self.heap.after(self.chance.vary(*LOOK_MS), self.look)
 
     def look(self) -> None:
-        """Give the vote to a ring that the vote makes quorate, unless the vote already makes its present holder quorate."""
+        """Give the device's vote to a ring that would be quorate with it. Do nothing if the current holder is quorate."""
         if not self.works or self.heap.now < self._free_at:
             return
         rings = {id(each.ring): each.ring for each in self.totem.nodes.values() if self.totem.lives(each.ring)}
@@ -51,7 +59,7 @@ class Arbiter:
             self.move(best)
 
     def move(self, ring: "Ring") -> None:
-        """Give the vote to another ring, some time after the holder has been told."""
+        """Take the device's vote from the ring that holds it, and give the vote to `ring` after a delay."""
         if ring is not self.holder:
             self.take()
             self._free_at = self.heap.now + self.chance.vary(*HANDOVER_MS)
@@ -87,7 +95,8 @@ class Arbiter:
             self.tell(node)
 
     def _holder(self) -> "Ring | None":
-        """Return the ring that has the vote. A broken ring keeps the vote while any node is in it, because it may recover."""
+        """Return the ring that has the device's vote. A broken ring may recover, so it keeps the vote until its last node has
+        left."""
         there = self.holder is not None and any(each.ring is self.holder for each in self.totem.nodes.values())
         return self.holder if there else None
 

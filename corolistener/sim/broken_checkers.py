@@ -1,4 +1,5 @@
-"""A node whose decision has failed keeps its VMs suspended, and the watchdog does not reset it (safety.md, rule 10)."""
+"""Checks that a node whose core has raised an exception keeps its VMs suspended and is not reset by its watchdog (safety.md,
+rule 10)."""
 
 from typing import TYPE_CHECKING
 
@@ -8,11 +9,14 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 SETTLED_MS = 3000
-"""The time in ms within which all suspends on a node must be confirmed. The watchdog's timeout is long enough for this."""
+"""The time in ms that a node gets to confirm that all its VMs are suspended. The watchdog timeout is longer than this time."""
 
 
 class BrokenChecker:
-    """Checks broken daemons. `calm`: since when such a daemon has been responsive while no VM executed on its node."""
+    """Checks broken daemons, that is, daemons whose core has raised an exception.
+
+    - `calm`: for each node, the time since which its broken daemon has been responsive and no VM has been running there.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world

@@ -1,6 +1,6 @@
-"""Faults of a node's daemon, of its knowledge about the hypervisor and the settings, and of shutdowns.
+"""Faults that affect a node's daemon: restarts, shutdowns, changed settings, and missing information from the hypervisor.
 
-In a world without VMs they affect only the daemon, or do nothing.
+In a simulation without VMs, these faults affect only the daemon or do nothing.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ ASK_MS = 1000
 
 
 class Poison(Delivered):
-    """A message on which every decision fails."""
+    """A message that raises an exception in every core that processes it."""
 
     def __init__(self) -> None:
         object.__setattr__(self, "sender", NodeId(1))
@@ -33,8 +33,12 @@ class Poison(Delivered):
 
 
 def _restarted(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """Restart the daemon, as an upgrade does. `words`: the delay in ms until the next process starts, and the delay in ms from
-    its connection with corosync until it knows the capacity of its node."""
+    """Restart the daemon, as an upgrade does.
+
+    `words` contains two delays in ms:
+    - from the end of the old process to the start of the new process;
+    - from the new process's connection to corosync until the hypervisor reports the node's capacity.
+    """
     pause, late = map(int, words)
     if node not in world.daemons:
         return
@@ -48,7 +52,7 @@ def _restart(world: "World", node: NodeId) -> None:
 
 
 def see(world: "World", node: NodeId) -> None:
-    """Restore the common settings on this node and restart its daemon, if its settings differ."""
+    """If this node's settings differ from the common settings, restore the common settings and restart the daemon."""
     estate = world.estate
     if estate is not None and (node in estate.blind or node in estate.other_settings):
         estate.blind.discard(node)
@@ -108,7 +112,7 @@ def _measured(world: "World", node: NodeId) -> None:
 
 
 def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Send a message on which the decision fails to this node, or (`all`) to every node of its ring."""
+    """Deliver a message that makes the core raise an exception: to this node, or with the argument `all` to its whole ring."""
     corosync = world.totem.nodes.get(node)
     nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
     hit = {other: world.daemons[other] for other in nodes if other in world.daemons}
@@ -127,7 +131,7 @@ def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
-    """Do what a real broken daemon does: leave the group, and check regularly which nodes are in it."""
+    """Simulate a daemon whose core has failed: leave the CPG group, then poll the group's membership."""
     if daemon.connected:
         daemon.connected = False
         world.totem.disconnect(node, Departure.LEAVE)
@@ -143,14 +147,14 @@ def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
 
 
 def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Send SIGTERM, and again after some ms. The second signal means that the daemon must stop quickly."""
+    """Send SIGTERM to the daemon twice, `words[0]` ms apart. The second signal requests a quick shutdown."""
     world.ask_to_leave(node)
     world.heap.after(int(words[0]), partial(world.ask_to_leave, node))
     return partial(world.start_daemon, node)
 
 
 def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Restart the daemon with settings that name no hypervisor. With `stopped` it is asked to leave 3 s later."""
+    """Restart the daemon with no hypervisor configured. With the argument `stopped`, also ask the daemon to leave 3 s later."""
     estate = world.estate
     if estate is None or node not in world.daemons:
         return None
@@ -182,7 +186,7 @@ def _all_cut(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _not_installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """Remove the daemon: it is not installed on this node yet."""
+    """Simulate a node on which the daemon is not installed yet: end the daemon and disarm the watchdog."""
     world.daemon_ends(node, None)
     if world.estate is not None:
         world.estate.nodes[node].watchdog.disarm()
@@ -203,8 +207,10 @@ def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) ->
 
 
 def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
-    """Generate random kills of daemons soon after their installation. Often the node's disk hangs, and the node is cut off. The
-    next process then does not know what the killed process reported about its VMs."""
+    """Generate faults that kill some daemons soon after their installation and cut their nodes off.
+
+    Often the node's disk hangs as well. The restarted daemon then has no record of the VMs that the killed process reported.
+    """
     more = list[Drawn]()
     for at, node in begun:
         if dice.random() < 0.5:

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 COMING_BACK_MS = 7000
-"""The time that a returning daemon needs to notice its absence and release its duties: restart_ms and time for stopping."""
+"""The time that a daemon needs after a pause or restart to detect the outage and release its duties: restart_ms plus the time
+to stop the service."""
 
 JUMP_MOST = 2000
 """The largest allowed increase of config_version in one step. No run needs more, even after a node was away."""
@@ -38,14 +39,18 @@ class Violated(AssertionError):
 
 
 class Checker:
-    """Checks a world. `away`: since when a node's daemon cannot act. `back`: when it could act again."""
+    """Runs all safety checks on a simulated cluster.
+
+    - `away`: for each node whose daemon is dead or paused, the time at which the outage began.
+    - `back`: for each node, the time at which its daemon last became responsive again.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.away: dict[NodeId, int] = {}
         self.back: dict[NodeId, int] = {}
         self.digests: dict[NodeId, tuple[object, dict[str, Any]]] = {}
-        """For each node: its core and that core's counter `turns`, and a digest of the agreed state at that count."""
+        """Cached digest of each node's replicated state. The cache key is the node's core and that core's counter `turns`."""
         self.agreeing: dict[NodeId, tuple[NodeId, object, object]] = {}
         """Cache of comparisons: the peer with which each node last agreed, and the keys of both digests at that time."""
         self.leases = LeaseChecker(world)
@@ -113,7 +118,8 @@ class Checker:
                 raise Violated(f"node {node}: {daemon.pump.broken}")
 
     def _one_acting(self, able: dict[NodeId, State]) -> None:
-        """At most one member of a view acts. When two partitions meet, each may have a master until the new view is formed."""
+        """Check that at most one member of a view acts as master. When two partitions merge, each may keep its master until the
+        new view is formed."""
         acting: dict[object, NodeId] = {}
         for node, s in able.items():
             if s.role.acting and s.group.settled:
@@ -136,8 +142,11 @@ class Checker:
                     raise Violated(f"node {node}: {duty.name.value} is {fact}, the core thinks {duty.had}")
 
     def _one_address(self, able: dict[NodeId, State]) -> None:
-        """Check that only one node of a view has the address. A node that must not hold the address removes it, with a back-off
-        if another program adds it repeatedly."""
+        """Check that at most one node of a view has the cloud IP.
+
+        A node that is still removing the address is not counted: if another program keeps adding the address, the node retries
+        the removal with a back-off.
+        """
         holders: dict[object, NodeId] = {}
         for node, s in able.items():
             duty = s.duties.address
@@ -163,7 +172,7 @@ class Checker:
             raise Violated(why)
 
     def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> None:
-        """Check an action after it has taken effect. `before`: the file's id before the action."""
+        """Check an action that has changed corosync.conf. `before` is the id of the file before the action."""
         file = machine.disk.load()[0].id
         if file != before and file.version <= before.version and not isinstance(action, WithdrawConfig):
             raise Violated(f"node {machine.id}: {file} replaced {before} by {type(action).__name__}")
@@ -171,7 +180,7 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before}: the versions between are lost for ever")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
-        """Check that nodes at the same position in the message order agree on all state that only messages change."""
+        """Check that nodes that have received the same messages have the same replicated state, which only messages change."""
         seen: dict[object, NodeId] = {}
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:
@@ -234,7 +243,10 @@ def unsettled(world: "World", partly: bool = False) -> str | None:
 
 
 def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
-    """Return the work that remains for nodes that operators have confirmed as permanently off; None if all work is done."""
+    """Return which recovery step is still missing for the `absent` nodes, or None if the recovery is complete.
+
+    `absent` lists the nodes that operators have confirmed as permanently off.
+    """
     states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
     if world.estate is None or not absent:
         return None

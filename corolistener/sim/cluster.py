@@ -46,7 +46,8 @@ def world(
     seed: int | None = None,
     later: Collection[NodeId] = (),
 ) -> World:
-    """Return a world with one node per priority, all powered off. Nodes in `later` cannot be started before they are listed."""
+    """Return a simulated cluster with one node per priority, all powered off. Nodes in `later` can be started only after they
+    have been added to the nodelist."""
     options = options or Options()
     file = text(priorities, replication=replication, two_node=options.two_node, quorum=options.quorum, later=later)
     return World({NodeId(node): file for node in range(1, len(priorities) + 1)}, options, seed)

@@ -1,4 +1,4 @@
-"""Conditions that a fault may wait for. Each returns the node concerned, or None if it does not hold.
+"""Conditions that can trigger a fault. Each function returns the node for which its condition holds, or None.
 
 A message "on the wire" has been sent, but no node has received it yet, not even its sender.
 """
@@ -17,7 +17,7 @@ def _states(world: World) -> dict[NodeId, State]:
 
 
 def acting(world: World) -> NodeId | None:
-    """Return the lowest node that acts as master."""
+    """Return the node that acts as master. If several nodes do, return the lowest node id."""
     return min((node for node, s in _states(world).items() if s.role.acting), default=None)
 
 
@@ -56,7 +56,7 @@ def _lease_ending(world: World) -> NodeId | None:
 
 
 def _installing(world: World) -> NodeId | None:
-    """Return a node that is installing an offered file."""
+    """Return a node that is installing a corosync.conf offered in a configuration transaction."""
     for node, daemon in sorted(world.daemons.items()):
         lane = daemon.pump.lanes.get("config")
         if daemon.responsive and lane is not None and isinstance(lane.running, InstallConfig):

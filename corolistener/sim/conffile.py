@@ -31,8 +31,11 @@ def read(text: bytes) -> FileRead:
 
 @dataclass(slots=True)
 class Disk:
-    """corosync.conf and its kept versions, in memory. `full`: writes fail. `refused`: corosync on this node would refuse every
-    new file."""
+    """A simulated disk with corosync.conf and the saved older versions of that file.
+
+    - `full`: True if writes fail.
+    - `refused`: True if corosync on this node would reject every new corosync.conf.
+    """
 
     text: bytes
     old: dict[int, bytes] = field(default_factory=dict)
@@ -44,17 +47,20 @@ class Disk:
         return PATH
 
     def load(self) -> tuple[Cluster, bytes]:
-        """Return the file's facts and bytes. Raises ConfigError."""
+        """Return corosync.conf both parsed and as raw bytes. Raises ConfigError."""
         return cluster_of(self.text), self.text
 
     def kept(self, version: int) -> bytes:
-        """Return a kept version. Raises ConfigError if it is not kept."""
+        """Return a saved older version of corosync.conf. Raises ConfigError if that version was not saved."""
         if version not in self.old:
             raise ConfigError(f"{PATH}.{version}", 0, "no such version is kept here")
         return self.old[version]
 
     def install(self, config: ConfigId, text: bytes, me: NodeId) -> tuple[tuple[str, str], ...]:
-        """Install `text`. Raises ConfigError if it may not follow the present file, EffectError if the disk is full."""
+        """Install `text` as corosync.conf.
+
+        Raises ConfigError if `text` is not a valid successor of the current file, and EffectError if the disk is full.
+        """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(PATH), 0, f"the text received is not that of version {config}")
         if text == self.text:
@@ -68,7 +74,7 @@ class Disk:
         return ()
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
-        """Restore the kept `previous` file in place of `config`. Raises ConfigError and EffectError."""
+        """Roll corosync.conf back from `config` to the saved version `previous`. Raises ConfigError or EffectError."""
         found = cluster_of(self.text).id
         if found != config:
             return (("found", str(found)),)

@@ -1,4 +1,4 @@
-"""The requests of daemons to the virtual corosync (the lane `corosync`), and the surveys of its links."""
+"""Executes the daemons' requests to the virtual corosync (the lane `corosync`), and reports the link status to the daemons."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -10,7 +10,7 @@ from corolistener.core.protocol.link_events import LinksSurveyed
 from corolistener.ids import NodeId
 
 SURVEY_MS = 1000
-"""How often a daemon without a lease asks which nodes hear each other."""
+"""The interval at which a daemon without a lease polls which nodes can reach each other."""
 
 Asked = KillNode | TellExpected | StopCorosync | StartCorosync
 
@@ -47,7 +47,7 @@ def _matters(world: "World") -> bool:
 
 
 def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-    """Block the traffic between exactly these pairs of nodes. From then on, daemons may survey the links."""
+    """Block the traffic between exactly these pairs of nodes, and start reporting the link status to daemons that poll it."""
     idle = not _matters(world)
     world.totem.hush(pairs)
     if idle and world.totem.deaf:
@@ -55,7 +55,8 @@ def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
 
 
 def _survey(world: "World") -> None:
-    """Report the links to the daemons that survey them. Repeat every SURVEY_MS while `_matters` is true."""
+    """Report the link status to the daemons that poll it. Repeat every SURVEY_MS while a link is blocked or a daemon keeps its
+    corosync stopped."""
     for node, daemon in sorted(world.daemons.items()):
         if daemon.responsive and daemon.pump.core.surveys_links:
             daemon.take(LinksSurveyed(_links(world, node)))
@@ -64,7 +65,7 @@ def _survey(world: "World") -> None:
 
 
 def _linked(world: "World", node: NodeId) -> tuple[NodeId, ...]:
-    """Return the nodes to which this node's corosync has a connected link; () if it does not run."""
+    """Return the nodes to which this node's corosync has a connected link; () if corosync is not running on this node."""
     running = [other for other, corosync in world.totem.nodes.items() if not corosync.frozen]
     return tuple(sorted(other for other in running if node in running and other != node and world.totem.hears(node, other)))
 

@@ -1,9 +1,11 @@
 """Writes all decisions of the cores in a run as text that a refactoring does not change.
 
-`scripts/decisions` hashes this text. The hash must stay the same when classes, fields or modules get other names, and when
-fields move into a class of their own. So an action is written as its name and its plain values in order. Messages, changes and
-orders have numbers on the wire, which never change: the number stands for the name. A table of renames translates names of
-actions, and values of enums, to their former spelling. Tickets are left out: they only name requests.
+`scripts/decisions` hashes this text. The hash must stay the same when classes, fields or modules are renamed, and when fields
+move into a class of their own. Therefore:
+- An action is written as its name, followed by its field values without the field names.
+- Messages, changes and orders are identified by their type number in the wire format, which never changes.
+- A table of renames translates action names and enum values back to their former spelling.
+- Tickets are omitted, because they only identify requests.
 """
 
 import hashlib
@@ -26,16 +28,17 @@ NUMBERS: dict[type, str] = {
     **{kind: f"change {number}" for number, kind in ring.CHANGES.items()},
     **{kind: f"order {number}" for number, kind in ring.ORDERS.items()},
 }
-"""The wire numbers of types that can appear in the same field. Their values alone would not distinguish these types."""
+"""The wire format's type numbers for classes that can appear in the same field. Field values alone would not distinguish these
+classes."""
 NAMES = re.compile(r"\b\w+=|\b[A-Z]\w*(?=[(.])|line \d+")
-"""Names of fields and classes in the text of a violation, and line numbers in the text of an exception."""
+"""Matches the parts of a violation message that a refactoring can change: field names, class names and line numbers."""
 VIOLATION_MOST = 120
-"""The number of characters of a violation that are compared. They are enough to identify the checker and the place."""
+"""Only this many characters of a violation message are compared. That is enough to identify the checker and the location."""
 
 
 @dataclass(frozen=True, slots=True)
 class Decided:
-    """The result of one seed: the hash of all decisions, and the start of the violation, '' if there is none."""
+    """The result of one seed: the hash of all decisions, and the beginning of the violation message ('' if the run passed)."""
 
     hash: str
     violation: str

@@ -1,4 +1,4 @@
-"""The end of an instance has exactly one cause, whichever event arrives first: safety.md, rule 14."""
+"""Checks that the daemon attributes the end of a VM instance to one cause, regardless of event order (safety.md, rule 14)."""
 
 from typing import TYPE_CHECKING
 
@@ -14,9 +14,10 @@ if TYPE_CHECKING:
 
 
 def started_again(world: "World", estate: "Estate", node: NodeId, action: StartVm | ResumeVm) -> str | None:
-    """Return a violation if the user shut the VM down here while this daemon listened, and has not requested a start since.
+    """Return a violation if the daemon restarts a VM that its user shut down on this node and has not asked to start again.
 
-    If the connection was lost before the event came, the daemon cannot know of the shutdown, and the start is allowed.
+    The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost
+    before the shutdown event arrived, the daemon missed the event, so the start is allowed.
     """
     name = name_of(action)
     down = estate.users.downs.get(name)

@@ -1,6 +1,7 @@
-"""Groups of faults that are generated together, because single faults would rarely hit the same node in the right order.
+"""Sequences of related faults. Independent random faults would rarely hit the same node in the required order.
 
-The details are random, as for any other fault. A run may have several groups, and its other faults continue meanwhile.
+The details of a sequence are random, as for any other fault. A run can contain several sequences, and the run's other faults
+still occur during them.
 """
 
 from collections.abc import Callable, Iterator
@@ -36,7 +37,8 @@ def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: fr
 
 
 def _comes_and_goes(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """A node is lost, usually until its VMs run elsewhere. It returns, receives VMs, and is lost again."""
+    """Generate this sequence: a node fails, usually long enough for its VMs to be relocated. Then the node returns, receives
+    VMs, and fails again."""
     node, away = dice.choice(nodes), dice.choice(LONG_MS)
     yield _hit(dice, nodes, now, dice.choice(AWAY), f"n{node}", away)
     now += away + dice.choice((4000, 8000, 12_000))
@@ -67,7 +69,8 @@ def _on_the_way(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
 
 
 def _cannot_put_in_order(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """A node is cut off until its VMs run elsewhere, and returns while it cannot destroy its own instances."""
+    """Generate this sequence: a node is cut off until its VMs run elsewhere. Then the node returns, but its attempts to destroy
+    its stale instances hang or fail."""
     node = dice.choice(nodes)
     yield Entry(now, "vm-hangs", f"n{node}", (dice.choice(("vm-stop", "vm-stop-fails")),), dice.choice(STUCK_MS))
     now += dice.choice((0, 500, 3000))
@@ -85,7 +88,8 @@ def _restarts(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
 
 
 def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """Some nodes miss many changes. Then one node's ledger is rolled back, and the other nodes with the changes lose power."""
+    """Generate this sequence: a minority of nodes is off and misses many ledger changes. Then one up-to-date node has its
+    ledger rolled back, and all other up-to-date nodes lose power."""
     order = dice.sample(nodes, len(nodes))
     away, back, rest = order[: (len(nodes) - 1) // 2], order[-1], order[(len(nodes) - 1) // 2 : -1]
     for node in away:

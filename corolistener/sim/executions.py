@@ -1,18 +1,21 @@
-"""The true record of a world: which VM executed where, from when to when. No node can read it."""
+"""The ground truth of a simulation: which VM ran on which node, and when. The simulated nodes cannot read this record."""
 
 from dataclasses import dataclass, field, replace
 
 from corolistener.ids import NodeId, VmName
 
 NEWS_MS = (1, 1, 60)
-"""The delay of a hypervisor's events in ms: usually, at least, at most."""
+"""The delay of a hypervisor's events in ms: (typical, minimum, maximum)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """`vm` executed on `node` from `since` until before `to`, in ms of the world. `to` None: it still executes.
+    """A period during which `vm` ran on `node`.
 
-    `by_hand`: a user started it. `rogue`: the VM belonged elsewhere.
+    - `since`: the start of the period, in simulated ms.
+    - `to`: the end of the period (exclusive), or None if the VM is still running.
+    - `by_hand`: True if a user started the instance.
+    - `rogue`: True if the VM belonged on another node.
     """
 
     vm: VmName
@@ -25,8 +28,13 @@ class Interval:
 
 @dataclass(slots=True)
 class Executions:
-    """Which VM executes where. `now`: by VM and node. `at`: the names by node. `past`: ended intervals, in the order of their
-    ends. `twice`: the VMs that execute on more than one node."""
+    """Records which VM runs on which node.
+
+    - `now`: the current intervals, by VM and node.
+    - `at`: the names of the running VMs, by node.
+    - `past`: the finished intervals, ordered by end time.
+    - `twice`: the VMs that are running on more than one node.
+    """
 
     now: dict[VmName, dict[NodeId, Interval]] = field(default_factory=dict)
     at: dict[NodeId, set[VmName]] = field(default_factory=dict)
@@ -49,7 +57,10 @@ class Executions:
             self.twice.discard(vm)
 
     def overtaken(self, each: Interval, now: int) -> bool:
-        """Mark the instance as rogue and return True if a user started it too shortly before its move for its node to know."""
+        """Return whether a manual start raced with a move of the VM, and if so mark the instance as rogue.
+
+        It is a race if the user started the instance so recently that the hypervisor's event may not have reached the daemon.
+        """
         if each.by_hand and now <= each.since + NEWS_MS[2]:
             self.now[each.vm][each.node] = replace(each, rogue=True)
             return True

@@ -18,8 +18,13 @@ Drawn = tuple[int, str, str, tuple[str, ...], int | None]
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A kind of fault. `strike` starts the fault and returns the function that ends it. `words` generates random arguments.
-    `lasts`: the possible durations in ms."""
+    """A kind of fault.
+
+    - `strike`: starts the fault, and returns a function that ends the fault, or None.
+    - `weight`: the relative probability of the fault in random runs.
+    - `lasts`: the possible durations in ms.
+    - `words`: generates random arguments for the fault.
+    """
 
     strike: Strike
     weight: int = 1

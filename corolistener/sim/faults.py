@@ -1,7 +1,7 @@
-"""All faults: what each fault does to a world, how it ends, and how its random arguments are chosen.
+"""All faults: what each fault does to a simulated cluster, how it ends, and how its random arguments are chosen.
 
-A random run is an explicit list of `Entry`. Playing the list uses only the world's own random numbers, so any part of the list
-can be played again alone.
+A random run is an explicit list of `Entry` objects. Playing the list uses the world's random generator, not the generator that
+created the list. So any subset of the list can be replayed on its own.
 """
 
 import re
@@ -37,10 +37,13 @@ LINE = re.compile(r"at (\d+)ms (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One fault. `at`: its time in ms of the world. With a condition `when` it waits from then on until the condition holds.
+    """One scheduled fault.
 
-    `target`: `n2`, or `master|n2` (the master at that time, else n2), or `it` (the node that the condition names). `lasts`: the
-    duration in ms; None if the fault is permanent.
+    - `at`: the simulated time of the fault, in ms.
+    - `target`: the affected node. `n2` is node 2. `master|n2` is the current master, or node 2 if there is no master. `it` is
+      the node that the condition `when` returns.
+    - `lasts`: the duration in ms, or None if the fault is permanent.
+    - `when`: the name of a condition. If set, the fault is delayed beyond `at` until the condition holds.
     """
 
     at: int
@@ -117,7 +120,8 @@ def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _deaf(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """This node does not hear the named nodes. With `ring` each node hears only its neighbours."""
+    """Block traffic between this node and the nodes in `words`. With the argument `ring`, each node can reach only its two
+    neighbours in the order of node ids."""
     nodes = sorted(world.machines)
     if words == ("ring",):
         pairs = [(a, b) for i, a in enumerate(nodes) for j, b in enumerate(nodes) if 1 < j - i < len(nodes) - 1]
@@ -249,7 +253,7 @@ def _operator_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _hand_edit(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """A person edits the file, adds the number in `words` to its version, and sends SIGHUP to the daemon."""
+    """Simulate a manual edit of corosync.conf: increase config_version by `words[0]`, and send SIGHUP to the daemon."""
     if node not in world.daemons:
         return
     machine, world.edited = world.machines[node], True

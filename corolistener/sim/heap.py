@@ -1,4 +1,4 @@
-"""Virtual time: calls run at their time, in an order that is the same in every run."""
+"""Virtual time: scheduled callbacks run when they are due, in a deterministic order."""
 
 import gc
 import heapq
@@ -9,7 +9,7 @@ Call = Callable[[], None]
 
 
 class Heap:
-    """A heap of calls. `now`: ms of the world's own time, which no node can read."""
+    """A priority queue of scheduled callbacks. `now` is the global simulated time in ms; nodes see only their own clocks."""
 
     def __init__(self) -> None:
         self.now = 0
@@ -33,13 +33,15 @@ class Heap:
 
 
 def collect_seldom() -> None:
-    """Run the garbage collector less often, for a process that plays one large world: nearly all objects live until its end,
-    and the search for garbage takes a sixth of the time."""
+    """Run the garbage collector less often. Meant for a process that simulates one large cluster.
+
+    Nearly all objects of such a process live until it exits, yet garbage collection would take a sixth of the run time.
+    """
     gc.set_threshold(700, 10, 100_000)
 
 
 class Chance:
-    """The random numbers of a run. Without a seed everything takes its usual time and nothing is random."""
+    """The random generator of a run. Without a seed, every delay has its typical value and no random event happens."""
 
     def __init__(self, seed: int | None = None) -> None:
         self.dice = Random(seed) if seed is not None else None
@@ -47,7 +49,7 @@ class Chance:
     def vary(self, usual: int, least: int, most: int) -> int:
         if self.dice is None:
             return usual
-        return least + int(self.dice.random() * (most - least + 1))  # runs for each delivery, and randint takes 3 times as long
+        return least + int(self.dice.random() * (most - least + 1))  # hot path (every delivery); randint is 3 times slower
 
     def happens(self, share: float) -> bool:
         return self.dice is not None and self.dice.random() < share

@@ -1,7 +1,8 @@
-"""A virtual hypervisor: the instances of VMs on one machine, what it does to them, and the events it reports.
+"""A virtual hypervisor: the VM instances on one machine, the operations on them, and the resulting events.
 
-It outlives the daemon, not the machine. Like libvirt it runs one job at a time for each VM, in the order of the requests, and
-finishes a job even if the daemon that requested it is gone."""
+The hypervisor survives a daemon restart, but not a power loss. Like libvirt, it runs one job at a time for each VM, in the
+order of the requests, and finishes a job even if the daemon that requested the job is gone.
+"""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -31,15 +32,12 @@ from corolistener.sim.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of,
 
 Tell = Callable[[Event], None]
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
-"""Returns another node's hypervisor if it answers and is reachable. If the second argument is True, skips these checks."""
+"""A function that returns another node's hypervisor, or None if it is down or unreachable. Passing True skips both checks."""
 
 
 class Hypervisor:
-    """The hypervisor of one machine. `faults`: shared with the machine; `vm-start` hangs a start, `vm-start-fails` fails it.
-
-    `storages`: the reachable storages. `hidden`: VMs that its settings exclude from adoption. `answers` False: libvirtd is
-    down, its VMs keep running. `able_at`: since when it can act.
-    """
+    """The hypervisor of one machine. `faults` is the set of active faults, shared with the machine. For example, `vm-start`
+    makes VM starts hang, and `vm-start-fails` makes them fail."""
 
     def __init__(
         self, node: NodeId, heap: Heap, chance: Chance, executions: Executions, faults: set[str], reach: Reach
@@ -48,21 +46,22 @@ class Hypervisor:
         self.reach = reach
         self.locked: Callable[[Vm], bool] = lambda vm: False
         self.instances: dict[VmName, Instance] = {}
-        self.storages: set[str] = set()
-        self.hidden: set[VmName] = set()
+        self.storages: set[str] = set()  # the storages that this machine can access
+        self.hidden: set[VmName] = set()  # the VMs that this node's settings exclude from adoption
         self.defined: dict[VmName, str] = {}
         self.jobs: dict[VmName, deque[Job]] = {}
-        self.answers = True
+        self.answers = True  # False while libvirtd is down; the VMs keep running
         self.frozen = False
         self.life = self.life_at = 0
         self.listener: Tell | None = None
         self.news_due = 0
-        self.able_at = 0
+        self.able_at = 0  # when the hypervisor last became usable, after a connect or a fault
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
-        """VMs that ended between a connect and its first list (True: by their user): these events are read after the list."""
+        """VMs that ended after a daemon connected but before it received the first instance list. Their events are delivered
+        after that list. The value is True if the user ended the VM."""
         self.full = False
-        """The storage is full: a VM that runs is paused by an I/O error at once."""
+        """True if the storage is full, so that an I/O error pauses every running VM at once."""
         self.stumbles: list[tuple[int, VmName]] = []
         """The I/O errors that followed a resume: (time, VM)."""
 
@@ -90,7 +89,7 @@ class Hypervisor:
         self.heap.after(self.chance.vary(*times.CONNECT_MS), connected)
 
     def disconnect(self) -> None:
-        """Disconnect the daemon. Jobs that have begun may still finish, but not those that hang."""
+        """Disconnect the daemon. Running jobs can still finish; queued and hanging jobs are dropped."""
         self.listener = None
         self.life += 1
         self.life_at = self.heap.now
@@ -102,7 +101,7 @@ class Hypervisor:
             self.jobs[name] = deque(kept)
 
     def _tell(self, say: Callable[[], Event | None]) -> None:
-        """Send an event to the listener, delayed and in order. `say` creates it at delivery, or returns None if it is stale."""
+        """Send an event to the daemon, delayed and in order. `say` builds the event on delivery, or returns None to drop it."""
         life, listener = self.life, self.listener
         if listener is None:
             return
@@ -127,7 +126,7 @@ class Hypervisor:
         self._tell(lambda: changed if self.turns.get(name, 0) == turn else None)
 
     def _ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
-        """Report the end of an instance. Sometimes a list shows the end before the event with its cause has been read."""
+        """Report that an instance has ended. Sometimes the end is reported first without its cause, which follows later."""
         if self.listener is None:
             self.unheard[name] = by_user
             return
@@ -155,7 +154,7 @@ class Hypervisor:
         self._tell(said)
 
     def observed(self, instance: Instance) -> ObservedInstance:
-        """Return what a daemon learns about an instance, with the effect of this node's settings."""
+        """Return the instance as the daemon sees it: unmanaged if this node's settings exclude the VM from adoption."""
         return instance.observed(instance.vm.name in self.hidden)
 
     def define(self, name: VmName, uuid: str) -> None:
@@ -172,7 +171,7 @@ class Hypervisor:
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
-            self.instances[action.name].ending = True  # the label comes first: the daemon may die before the request
+            self.instances[action.name].ending = True  # mark it first: the daemon may die before the shutdown request
         jobs = self.jobs.setdefault(name_of(action), deque())
         busy = jobs and (jobs[0].begun or jobs[0].arrives)
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
@@ -215,7 +214,7 @@ class Hypervisor:
         self.heap.after(takes, lambda: self._end(name, job))
 
     def _make(self, name: VmName, job: Job) -> None:
-        """Make a starting instance visible before it has its label. The caller reads the state again later."""
+        """Make a starting instance visible before it has its generation label. The daemon rereads the state after the start."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
@@ -234,7 +233,7 @@ class Hypervisor:
         self.jobs[name].remove(job)
         outcome = self.carry_out(job.action)
         if outcome.result is not Result.DONE:
-            self.changed(name)  # the caller reads the state again when the call returns
+            self.changed(name)  # the daemon rereads the instance's state after a failed call
         self._advance(name)
         job.answer(outcome)
 
@@ -311,13 +310,13 @@ class Hypervisor:
 
     def _suspend(self, name: VmName, instance: Instance | None) -> None:
         if instance is not None and instance.arriving:
-            del self.instances[name]  # it would run by itself after the migration
+            del self.instances[name]  # otherwise the incoming instance would start running when the migration ends
         elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
             instance.labelled = instance.labelled and not instance.running
             self._halt(instance, Pause.CALL)
 
     def _guest_ends(self, name: VmName, instance: Instance) -> None:
-        """The guest has completed its shutdown, unless it was stopped before."""
+        """Complete a guest's shutdown by ending its instance. Do nothing if the instance is no longer running."""
         if self.instances.get(name) is instance and instance.running and not self.frozen:
             self.end_by_hand(name)
 
@@ -334,7 +333,7 @@ class Hypervisor:
         return True
 
     def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
-        """Switch to the target. With the fault `vm-migrate-halves` both instances remain, and only the new one runs."""
+        """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
         if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:
@@ -365,13 +364,13 @@ class Hypervisor:
                 self._leave_over(job.action)
 
     def _leave_over(self, action: MigrateVm) -> None:
-        """Remove the partly received instance on the target: it is useless. The target notices the end by itself."""
+        """Remove the incomplete instance on the target of a failed migration. A real target detects the failure by itself."""
         other = self.reach(action.to, True)
         if other is not None:
             other.forget_arriving(action.name)
 
     def _vanish(self, jobs: Iterable[Job]) -> None:
-        """The power is lost. The targets of running migrations notice that only after a while."""
+        """Abort the outgoing migrations after a power loss. Each target removes its incomplete instance only after a delay."""
         for job in jobs:
             other = self.reach(job.action.to, True) if job.arrives and isinstance(job.action, MigrateVm) else None
             instance = other.instances.get(name_of(job.action)) if other is not None else None
@@ -380,7 +379,7 @@ class Hypervisor:
                 self.heap.after(self.chance.vary(*times.NOTICE_MS), forget)
 
     def forget_arriving(self, name: VmName, which: Instance | None = None) -> None:
-        """The source of a migration is gone: remove the instance that waited for its memory, if it is still `which`."""
+        """Remove the incoming instance of a migration whose source is gone. If `which` is given, remove only that instance."""
         instance = self.instances.get(name)
         if instance is not None and instance.arriving and which in (None, instance):
             del self.instances[name]
@@ -407,7 +406,7 @@ class Hypervisor:
             self.changed(vm.name)
 
     def begin_by_hand(self, vm: Vm, rogue: bool) -> None:
-        """A user starts a VM here, and the instance is visible before it executes anything."""
+        """Simulate a manual start of a VM in which the instance is briefly visible as suspended before it runs."""
         if vm.name in self.instances:
             self.start_by_hand(vm, rogue)
             return
@@ -423,7 +422,7 @@ class Hypervisor:
         self.heap.after(times.STARTS_MS, over)
 
     def suspend_by_hand(self, name: VmName, pause: Pause = Pause.CALL) -> Instance | None:
-        """A user suspends a VM, or it is paused for the reason `pause`. Returns the instance if it was running."""
+        """Pause a VM for the reason `pause`, by default a user's request. Returns the instance, or None if it did not run."""
         instance = self.instances.get(name)
         if instance is None or not instance.running:
             return None
@@ -440,7 +439,7 @@ class Hypervisor:
             self.changed(instance.vm.name)
 
     def be_busy(self, name: VmName, lasts: int) -> None:
-        """Pause a VM for `lasts` ms, as a dump does. Then it continues by itself, unless it was ended before."""
+        """Pause a VM for `lasts` ms, as a memory dump does. If the instance still exists then, it resumes automatically."""
         instance = self.suspend_by_hand(name, Pause.BUSY)
         since = self.heap.now
 
@@ -456,7 +455,7 @@ class Hypervisor:
         self.heap.after(lasts, over)
 
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
-        """End a VM: it shuts down, a user destroys it, or (`by_user` False) it crashes. `late_ms`: delay of the cause."""
+        """End a VM by a user's action, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
         instance = self.instances.pop(name, None)
         if instance is not None:
             self._halt(instance)

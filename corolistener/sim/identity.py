@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def barred(hypervisor: "Hypervisor", vm: Vm) -> str:
-    """Return why no request can start this VM here, or ''."""
+    """Return why this hypervisor must refuse to start the VM (hidden VM, name or UUID conflict); '' if there is no reason."""
     if vm.name in hypervisor.hidden:
         return "it would not be ours: the settings say so"
     if hypervisor.defined.get(vm.name, vm.uuid) != vm.uuid:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def image(ledger: Ledger, name: VmName) -> VmName:
-    """Return the image of the VM that the ledger knows by this name."""
+    """Return the stable identifier (see `image_of`) of the VM that has this name in the ledger."""
     row = ledger.placements.get(name)
     return image_of(row.vm) if row is not None else name
 
@@ -27,9 +27,10 @@ def instance_of(estate: "Estate", node: NodeId, image: VmName) -> Instance | Non
 
 
 def strange(estate: "Estate", node: NodeId, image: VmName) -> bool:
-    """Return whether this instance has no ledger row for a valid reason.
+    """Return whether this instance is legitimately missing from the ledger.
 
-    Valid reasons: its user or the settings exclude it from management, it was renamed, or another VM has the same name.
+    That is the case if the user or the settings exclude the VM from management, if the VM was renamed, or if another VM has the
+    same name.
     """
     instance, ledger = instance_of(estate, node, image), estate.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
@@ -39,10 +40,10 @@ def strange(estate: "Estate", node: NodeId, image: VmName) -> bool:
 
 
 def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | None:
-    """Return a violation if the action affects a VM with the same name as a ledger row, but with another UUID.
+    """Return a violation if the action affects a VM that has the name of a ledger row but a different UUID.
 
-    One case is allowed. A node has no lease, and the stale ledger on its disk does not list the VM. This node suspends the
-    instance because it may be managed, and resumes it after learning that it is not.
+    There is one exception: a node that has no lease, and whose stale ledger on disk does not list the name. Such a node cannot
+    tell whether the VM is managed. So the node suspends the instance, and resumes it once the VM turns out to be unmanaged.
     """
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
@@ -60,7 +61,10 @@ def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | Non
 
 
 def forgets(estate: "Estate", ledger: Ledger, rows: Rows) -> str | None:
-    """Return a violation if a row is removed although its VM was not made unmanaged, shut down by its user, or renamed."""
+    """Return a violation if a VM's ledger row is removed without a valid reason.
+
+    The valid reasons are that the VM was made unmanaged, was shut down by its user, or was renamed.
+    """
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
         row, users = ledger.placements.get(name), estate.users

@@ -1,6 +1,6 @@
 """Faults in which users and administrators hide, rename, undefine or duplicate VMs, or make them unmanaged.
 
-A word `vN` names a VM, as in the other faults of VMs. `its` means a VM of the affected node.
+As in sim/vm_faults, the argument `vN` names a VM, and the argument `its` selects a VM of the affected node.
 """
 
 from collections.abc import Sequence
@@ -122,7 +122,7 @@ def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The user makes the VM's definition too long to be kept, and later shorter again."""
+    """The user makes the VM's definition exceed the size limit of the definition store, and later reverts that change."""
     estate, name = world.estate, _named(world, node, words[0])
     if estate is None or name not in estate.users.vms:
         return None

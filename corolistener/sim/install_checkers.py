@@ -1,4 +1,4 @@
-"""The first installation changes nothing for VMs that already run (safety.md, rule 13)."""
+"""Checks that the first installation of the daemon does not disturb VMs that are already running (safety.md, rule 13)."""
 
 from typing import TYPE_CHECKING
 
@@ -11,8 +11,13 @@ if TYPE_CHECKING:
 
 
 class InstallChecker:
-    """Checks newly installed daemons. `new`: daemons that started without a ledger on their disk. A VM that no ledger names and
-    no daemon has reported cannot have been adopted by any node. So no new daemon may suspend it before its first lease."""
+    """Checks that a newly installed daemon leaves unknown VMs running until it gets its first lease.
+
+    A VM is unknown if it has never appeared in a ledger or in a daemon's report. No node can have adopted such a VM, so there
+    is no reason to suspend it.
+
+    - `new`: the daemons that started without a ledger on their disk.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world

@@ -12,15 +12,21 @@ from corolistener.wire import values
 
 UUID = "uuid-of-"
 BULKY, BULK = "bulky-", TEXT_MOST
-"""The prefix that marks a definition as too long to be kept, and the bytes by which it is longer than others."""
+"""BULKY is the prefix that marks a VM definition as too large to store. BULK is the number of padding bytes added to it."""
 
 
 @dataclass(slots=True, eq=False)
 class Instance:
-    """An instance of a VM. `generation`: the label written on it, 0 without a label. `arriving`: it is receiving its memory.
-    `making`: it exists, and its label is about to be written. `pause`, `since`: why and since when it is suspended. `labelled`:
-    it is marked as suspended by its user. `noted`: it is marked as suspended by its node. `let_go`: its user made it
-    unmanaged."""
+    """An instance of a VM.
+
+    - `generation`: the generation in the instance's label, or 0 if there is no label.
+    - `arriving`: True while an incoming migration transfers the VM's memory.
+    - `making`: True if the instance has just been created and its label is not written yet.
+    - `pause`, `since`: why and when the instance was suspended.
+    - `labelled`: True if the instance is marked as suspended by its user.
+    - `noted`: True if the instance is marked as suspended by its node.
+    - `let_go`: True if the user has made the VM unmanaged.
+    """
 
     vm: Vm
     running: bool = False
@@ -55,7 +61,7 @@ def uuid_of(name: str) -> str:
 
 
 def definition(vm: Vm) -> bytes:
-    """Return the text that a VM is started from: all its fields. Sets have the same order in every process."""
+    """Return the VM's definition text, a serialization of all its fields. Sets are written in a deterministic order."""
     return values.dump_line(replace(vm, definition="")).encode()
 
 

@@ -1,4 +1,4 @@
-"""A test of large ledgers: the nodes of a cluster start with different versions of one large ledger, which must open."""
+"""A test of large ledgers: the nodes start with different versions of a large ledger, and must synchronize and open it."""
 
 from collections.abc import Sequence
 

@@ -1,7 +1,7 @@
 """Checks the lease rule, on which all other rules depend (safety.md, "The argument", 1 and 2).
 
-A lease starts at a heartbeat, and a later quorate view without the node cannot be older than that heartbeat. So if a quorate
-view has existed without a node for the length of a lease, that node has no lease.
+A node's lease is counted from its last confirmed heartbeat. A quorate view that excludes the node can only form after that
+heartbeat. So once such a view has existed for one lease duration, the node's lease must have expired.
 """
 
 from typing import TYPE_CHECKING
@@ -17,15 +17,17 @@ SLACK_MS = 50
 
 
 class LeaseChecker:
-    """Checks leases. `without`: for each node, since when a quorate view excludes it, and the lease length that this view
-    assumes for the node."""
+    """Checks that the lease of a node expires in time after a quorate view has excluded the node.
+
+    - `without`: for each excluded node, the time of the exclusion and the lease duration that the view assumes for the node.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.without: dict[NodeId, tuple[int, int]] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, seen from these nodes, or None."""
+        """Return the first violation, or None. `able` has the states of the nodes whose daemons have processed all events."""
         self._account(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
@@ -37,7 +39,8 @@ class LeaseChecker:
         return None
 
     def _account(self, able: dict[NodeId, State]) -> None:
-        """Update `without`. A view is used only if nodes with a majority of all votes are in it and know that they are."""
+        """Record in `without` which nodes the quorate view excludes. A view counts only after nodes with a majority of all
+        votes have installed it."""
         seen = [s for s in able.values() if s.quorate and s.group.settled and s.me in s.group.peers]
         rings: dict[object, list[State]] = {}
         for s in seen:
@@ -54,7 +57,8 @@ class LeaseChecker:
                 self.without.pop(node, None)
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
-        """Return the node's lease in the newest ledger of these nodes. Unknown nodes have the common settings."""
+        """Return the lease duration of `node` according to the newest ledger in `there`. If that ledger does not list the node,
+        return the duration from the common settings."""
         newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)
         known = newest.ledger.known.get(node) if newest is not None else None
         return known.lease_ms if known is not None else self.world.options.timing.lease_ms

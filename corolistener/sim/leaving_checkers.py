@@ -1,4 +1,4 @@
-"""A node that leaves the cluster keeps no locks on images (safety.md, rule 8)."""
+"""Checks that a node that leaves the cluster releases its locks on VM disk images (safety.md, rule 8)."""
 
 from typing import TYPE_CHECKING
 
@@ -9,12 +9,13 @@ if TYPE_CHECKING:
 
 
 def locked_at_farewell(world: "World", node: NodeId) -> str | None:
-    """Return a violation if other nodes may start a VM after this graceful leave while an instance here locks its image."""
+    """Return a violation if this node leaves gracefully while it still locks the image of a VM that other nodes may now
+    start."""
     estate, corosync = world.estate, world.totem.nodes.get(node)
     if estate is None or corosync is None or len(corosync.group) < 2:
         return None
     if node in world.daemons and world.daemons[node].pump.core.state.group.ring != corosync.ring.id:
-        return None  # the daemon does not know this ring yet, and members ignore it until its Hello
+        return None  # the daemon has not seen the new ring yet, so the members ignore its messages until it sends a Hello
     ledger = estate.newest()
     mine = world.daemons[node].pump.core.state.replica.ledger.placements if node in world.daemons else {}
     if ledger.panic is not None:

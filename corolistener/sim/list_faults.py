@@ -1,6 +1,8 @@
-"""Changes of the nodelist while nodes run and manage VMs: an operator adds a machine and starts it, or removes a node that is
-off and adds it again later. Like a real operator, the simulated one sends requests to any node that answers, and retries until
-they succeed."""
+"""Changes of the nodelist while the cluster is running and managing VMs.
+
+An operator adds a machine and starts it, or removes a powered-off node and adds it again later. Like a real operator, the
+simulated operator sends each request to any node that responds, and retries until the request succeeds.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -24,7 +26,7 @@ AWAY_MS = (4000, 20_000, 40_000)
 
 
 def file_with(world: "World", node: NodeId) -> bytes | None:
-    """Return the file in force if it lists this node: an operator copies it to a new machine."""
+    """Return the cluster's current corosync.conf, for copying to the new node; None if the file does not list that node yet."""
     newest = _newest(world)
     return newest if newest and cluster_of(newest).node(node) is not None else None
 
@@ -40,11 +42,12 @@ def _in_force(world: "World", node: NodeId) -> tuple[ConfigId, bytes]:
 
 
 def join(world: "World", node: NodeId) -> bool:
-    """Try once to add the node. If the file in force lists it, install that file, start the machine and return True."""
+    """Make one attempt to add the node to the cluster. If the cluster's current corosync.conf already lists the node, copy the
+    file to the node, start the machine and return True."""
     machine = world.machines[node]
     text = file_with(world, node)
     if text is None:
-        if _all_there(world):  # one at a time: each listed node that is off may cost the quorum
+        if _all_there(world):  # add one node at a time, because listed nodes that are still off endanger the quorum
             _ask(world, node, AddNode(ADDRESS % node, node))
         return False
     if not machine.powered:
@@ -61,7 +64,7 @@ def _all_there(world: "World") -> bool:
 
 
 def _ask(world: "World", node: NodeId, change: AddNode | RemoveNode) -> None:
-    """Send the request to another node at each try."""
+    """Send the request to a node other than `node`. Successive attempts rotate through the nodes."""
     others = [other for other in sorted(world.daemons) if other != node]
     if others:
         world.ask(others[world.requests % len(others)], change)
@@ -78,7 +81,7 @@ def _joins(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Switch the node off and remove it. At the end it is added again and started."""
+    """Switch the node off and remove it from the nodelist. When the fault ends, the node is added again and started."""
     world.power_off(node)
     gone = True
 
@@ -99,7 +102,7 @@ def _removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def outside(world: "World") -> list[NodeId]:
-    """Return the nodes that have no power, or that the file in force does not list."""
+    """Return the nodes that are powered off or missing from the cluster's current corosync.conf."""
     return [node for node, machine in world.machines.items() if not machine.powered or file_with(world, node) is None]
 
 
@@ -107,8 +110,10 @@ LIST_FAULTS: dict[str, Fault] = {"node-joins": Fault(_joins), "node-removed": Fa
 
 
 def draw_lists(seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> tuple[tuple[NodeId, ...], list[Drawn]]:
-    """Choose nodes that are added later or removed, and the times. This happens in a quarter of all runs. A separate random
-    generator keeps the other values of a seed unchanged."""
+    """Choose which nodes are added or removed during the run, and when. At most a quarter of all runs have such changes.
+
+    A separate random generator is used, so that these choices do not change the other values generated from the seed.
+    """
     dice = Random(f"lists of {seed}")
     if len(nodes) < 3 or dice.random() < 0.75:
         return (), []

@@ -36,13 +36,17 @@ from corolistener.sim.memory import Memory
 
 @dataclass(slots=True)
 class Machine:
-    """The state of a node that outlives its daemon. `device`: its network device exists. `hung`: faults that block actions."""
+    """The state of a node that outlives its daemon.
+
+    - `device`: True if the network device for the cloud IP exists.
+    - `hung`: the names of the active faults that block actions.
+    """
 
     id: NodeId
     disk: Disk
     memory: Memory = field(default_factory=Memory)
     protocol: int = PROTOCOL
-    """The highest protocol level that the installed version knows."""
+    """The highest protocol level that the installed version supports."""
     boot: int = 0
     powered: bool = False
     booting: bool = False
@@ -57,7 +61,7 @@ class Machine:
     postgresql: bool = False
     """The service has a PostgreSQL server on this node."""
     primary: bool = False
-    """This server accepts writes."""
+    """True if the PostgreSQL server on this node accepts writes."""
     device: bool = True
     hook: bool = True
     """The program that starts and stops the service exists."""
@@ -71,11 +75,11 @@ class Machine:
     """The daemon cannot start."""
     status_lies: bool = False
     stop_ms: int = 0
-    """How long a stop of the service takes, if it is unusually long."""
+    """The duration of a service stop while a fault slows it down; 0 means the normal duration."""
     unkillable_ms: int = 0
-    """The service survives a kill if the other nodes wait longer than this for its end. 0: a kill always ends it."""
+    """If not 0, killing the service fails, provided that the other nodes wait longer than this many ms for it to stop."""
     kills: int = 0
-    """Counts the events that cancelled all earlier jobs of the service."""
+    """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
     able_since: int = 0
     hung: set[str] = field(default_factory=set)
     jobs_until: int = 0
@@ -164,7 +168,7 @@ def _store(machine: Machine, action: Record | KeepDefinitions | ReadDefinition) 
 
 
 def fault_of(action: TicketedAction) -> str:
-    """Return the fault that keeps this action from ending, or ''."""
+    """Return the name of the fault that would make this action hang, or '' if there is no such fault."""
     match action:
         case StartService():
             return "service-start"
@@ -205,7 +209,7 @@ Begin = Callable[[TicketedAction, Finish], Cancel]
 
 
 class Port:
-    """The external system of one lane. The world decides how long an action takes and how it ends."""
+    """Connects one lane of actions to the simulator, which determines the duration and the outcome of each action."""
 
     def __init__(self, begin: Begin) -> None:
         self._begin = begin

@@ -15,9 +15,11 @@ if TYPE_CHECKING:
 
 
 def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | None:
-    """Request the start of each VM on all nodes at once, the last node first, and report success without waiting.
+    """Handle RelocateVms like a careless manager: request the start of each VM on all nodes at once, in reverse node order, and
+    report success without waiting.
 
-    With the fault `relocate-lies`, and sometimes by chance, it requests nothing. Returns None for other actions.
+    With the fault `relocate-lies`, and sometimes at random, report success without requesting any start. Returns None for all
+    other actions.
     """
     if not isinstance(action, RelocateVms):
         return None

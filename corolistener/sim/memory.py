@@ -9,7 +9,7 @@ from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.ids import NodeId, VmName
 
 EVERY, MOST = 3, 30
-"""A backup is made at every EVERY-th write, and the newest MOST backups are kept."""
+"""EVERY is the number of writes between two backups of the ledger. MOST is the number of backups that are kept."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,9 +23,14 @@ class Backup:
 
 @dataclass(slots=True)
 class Memory:
-    """The ledger at the newest version that was written. `full`: writes fail. `heard`: the newest version that each other node
-    had announced at the last write. `doubt`: the reason to distrust the file, if its marks show that it was replaced.
-    `backups`: older contents, the newest last; none are made if `backed_up` is False."""
+    """The simulated ledger file of one node, with the version that was written last.
+
+    - `full`: True if writes fail.
+    - `heard`: the newest version that each other node had announced at the time of the last write.
+    - `doubt`: why the file is not trusted, if its marks (see effects/ledger_sqlite) show that it was replaced; otherwise ''.
+    - `backups`: earlier contents of the file, oldest first.
+    - `backed_up`: True if backups are made.
+    """
 
     version: Version = Version()
     ledger: Ledger = field(default_factory=Ledger)
@@ -54,7 +59,11 @@ class Memory:
         return Backup(self.version, self.ledger.rows(), dict(self.heard))
 
     def restore(self, backup: Backup, doubt: str) -> None:
-        """Replace the file by a backup. `doubt`: how its marks reveal the replacement; '' if the marks were replaced, too."""
+        """Replace the ledger file with a backup.
+
+        `doubt` is the reason that the daemon will get for distrusting the file. Pass '' if the replacement cannot be detected,
+        because the marks that identify the file were restored, too.
+        """
         self.was = max(self.was, self.version)
         self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt
         self.ledger = Ledger()
@@ -62,5 +71,5 @@ class Memory:
         self.backups.clear()
 
     def recalled(self) -> LedgerRecalled:
-        """Return the event with which a starting daemon receives the content."""
+        """Return the event that passes the stored ledger to a starting daemon."""
         return LedgerRecalled(self.version, self.ledger.rows(), tuple(sorted(self.heard.items())), self.doubt)

@@ -1,4 +1,4 @@
-"""The rule that no message of any node delays a heartbeat."""
+"""Checks that heartbeats are never held up by other messages, whichever node sends those messages."""
 
 from typing import TYPE_CHECKING
 
@@ -13,7 +13,10 @@ LATE_MS = 1000
 
 
 class MessageChecker:
-    """Checks that a healthy node receives its own heartbeats. `well`: since when its ring and daemon have been healthy."""
+    """Checks that a healthy node receives its own heartbeats in time.
+
+    - `well`: for each node, the time since which its ring and its daemon have been healthy.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -35,9 +38,9 @@ class MessageChecker:
         return None
 
     def _well(self, node: NodeId, daemon: "Daemon") -> bool:
-        """Return whether the daemon is healthy, so that in an intact ring only other messages could delay its heartbeat."""
+        """Return whether the daemon is healthy. If it is and the ring is intact, only other messages can delay a heartbeat."""
         joined = daemon.connected and self.world.totem.nodes[node].joined
-        # A broken daemon sends no more heartbeats: sim/broken_checkers checks it.
+        # A daemon whose core has failed sends no heartbeats. Such daemons are checked in sim/broken_checkers.
         return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None
 
     def _whole(self, ring: "Ring") -> bool:

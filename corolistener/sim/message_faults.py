@@ -1,4 +1,4 @@
-"""Faults of message transport: a path that carries only small packets, a ring that carries nothing, long messages."""
+"""Faults of message transport: a network path with a small MTU, a stalled ring, and very long messages."""
 
 import hashlib
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ FOUND_MS = 30_000
 
 
 def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """The MTU of this node's port becomes smaller, and corosync does not know it."""
+    """Reduce the MTU of this node's network port. corosync detects the change only after FOUND_MS."""
     world.totem.narrow[node] = int(words[0])
     found = partial(world.totem.widen, node)
     world.heap.after(FOUND_MS, found)
@@ -35,7 +35,8 @@ def _stalls(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def long_text(text: bytes, size: int) -> bytes:
-    """Return a corosync.conf with a comment that cannot be compressed: its messages are nearly as long as the file."""
+    """Return `text`, a corosync.conf, padded with about `size` bytes of comments. The padding compresses poorly, so the
+    messages that carry the file are long, too."""
     remark, word = b"", text
     while len(remark) < size:
         word = hashlib.sha256(word).digest()
@@ -44,12 +45,12 @@ def long_text(text: bytes, size: int) -> bytes:
 
 
 def _long(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """An operator pushes a long file."""
+    """An operator pushes a very long corosync.conf to the cluster."""
     world.ask(node, PushText(long_text(world.machines[node].disk.text, int(words[0]))))
 
 
 def _bytes(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Return the bytes of encrypted messages that a packet holds, at an MTU of 1000 (measured) and 1280."""
+    """Choose the payload size of an encrypted packet: 830 bytes (measured at an MTU of 1000) or 1100 (for an MTU of 1280)."""
     return (str(dice.choice((830, 830, 1100))),)
 
 

@@ -1,6 +1,7 @@
-"""A paused VM is resumed only if its pause allows it, and a resume that fails is not repeated at once: safety.md, rule 11.
+"""Checks how paused VMs are resumed (safety.md, rule 11).
 
-The checker uses its own counts of requests to hypervisors and of actions by users, never the core's.
+A VM may be resumed only if the reason for its pause permits that, and a failed resume must be retried with a back-off. The
+checker keeps its own record of hypervisor requests and user actions, and never uses the core's record.
 """
 
 from collections import defaultdict
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 WINDOW_MS, RESUMES_MOST = 20_000, 9
-"""The limit of resumes in a time window. A back-off that begins with 250 ms and doubles allows 7 resumes. 2 more are allowed
-because leases may be lost meanwhile."""
+"""A VM may be resumed at most RESUMES_MOST times within WINDOW_MS. An exponential back-off from 250 ms results in 7 resumes.
+The limit allows 2 more, because a node also resumes its VMs after it has lost and regained its lease."""
 BUSY_MS = NEWS_MS[2] + 200
 
 

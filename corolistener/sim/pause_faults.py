@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The storage is full, as seen from this node, or (`all`) from every node."""
+    """Make the storage full for this node, or for every node if the argument is `all`."""
     if world.estate is None:
         return None
     places = [at.hypervisor for other, at in world.estate.nodes.items() if words or other == node]

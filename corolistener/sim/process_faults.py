@@ -1,4 +1,5 @@
-"""Other processes in the daemons' group, and a daemon whose leave message arrives after the next daemon has joined."""
+"""Faults of CPG group membership: an unrelated process joins the daemons' group, or the leave of a killed daemon is reported
+only after its successor has joined."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -16,12 +17,12 @@ if TYPE_CHECKING:
 FIRST_PID = 90_000
 SAYS_MS = 300
 REMEMBERED = 60
-"""The number of recent messages of the ring from which the second process picks one to repeat."""
+"""An unrelated process in the CPG group replays a random message from this many most recent messages of the ring."""
 STARTS_MS = 200
 
 
 def _second_process(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """A program on this node joins the group. It sends noise, and repeats messages that it has received there."""
+    """An unrelated program on this node joins the CPG group, sends garbage, and replays messages from the group."""
     corosync, pid = world.totem.nodes.get(node), FIRST_PID + world.heap.now % 10_000
     there = [corosync is not None]
 
@@ -60,8 +61,10 @@ PROCESS_FAULTS: dict[str, Fault] = {
 
 
 def other_processes(seed: int, nodes: Sequence[NodeId], now: int, ends: int, excluded: bool) -> list[Drawn]:
-    """Generate some of these faults in half of all runs. `excluded`: no daemon may be killed. A separate random generator keeps
-    the other values of a seed unchanged."""
+    """Generate a few faults from PROCESS_FAULTS in half of all runs. If `excluded` is True, omit faults that kill a daemon.
+
+    A separate random generator is used, so that these choices do not change the other values generated from the seed.
+    """
     dice = Random(f"processes {seed}")
     found = []
     for _ in range(dice.choice((0, 0, 0, 1, 2, 4))):

@@ -1,4 +1,5 @@
-"""Checks that daemons keep their promises: safety.md, "Promises" and "Moves"."""
+"""Checks that a daemon never runs a VM that it has reported as given up, or whose incoming migration is incomplete (safety.md,
+"Promises" and "Moves")."""
 
 from typing import TYPE_CHECKING
 
@@ -12,7 +13,8 @@ if TYPE_CHECKING:
 
 
 class Promises:
-    """The last inventory that each daemon sent. A new process is not bound by the inventory of a former one."""
+    """Checks VM starts against the last inventory that each daemon sent. A restarted daemon is not bound by the inventory of
+    the previous process."""
 
     def __init__(self, world: "World") -> None:
         self.world = world

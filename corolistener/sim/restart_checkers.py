@@ -1,7 +1,8 @@
-"""A restart of a daemon changes nothing for other nodes, VMs and services (safety.md, rule 22).
+"""Checks that a daemon restart does not affect other nodes, VMs or the service (safety.md, rule 22).
 
-A restart is checked only if the cluster was stable and stays stable: the ring stays the same and quorate, the daemons of its
-other members continue, and the next process starts within `restart_ms`. All of that is read from the world, not from cores.
+A restart is checked only if the cluster was stable and stays stable: the ring is unchanged and quorate, the other members'
+daemons keep running, and the new process starts within `restart_ms`. Whether the cluster stays stable is read from the
+simulator's state, not from the cores under test.
 """
 
 from dataclasses import dataclass
@@ -20,15 +21,19 @@ if TYPE_CHECKING:
 
 WATCHED_MS = 15_000
 EARLY_MS = 500
-"""A margin in ms: the next process must start this long before `restart_ms` ends, because it must also join the group."""
+"""A restarted daemon must start this many ms before `restart_ms` expires, because it also needs time to join the group."""
 NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
-"""Reasons for a suspend or a stop that, in a stable cluster, only the restart can have caused."""
+"""Reasons for suspending a VM or stopping the service. In a stable cluster, these reasons can only be caused by the restart."""
 
 
 @dataclass(slots=True)
 class Restart:
-    """A restart that is being watched. `others`: the daemons of the ring's other members. `files`: the config ids on the disks
-    of all members. `next`: the process that follows."""
+    """A daemon restart that is being checked.
+
+    - `others`: the daemons of the ring's other members.
+    - `files`: the id of the corosync.conf on each member's disk.
+    - `next`: the new daemon process, or None if it has not started yet.
+    """
 
     since: int
     ring: "Ring"
@@ -49,7 +54,7 @@ class Rest(NamedTuple):
     files: tuple[ConfigId, ...]
 
     def ended(self, node: NodeId, now: int) -> Restart:
-        """Return the restart that begins because this node's daemon has ended."""
+        """Return a `Restart` record for this node, whose daemon has just ended."""
         others = {other: daemon for other, daemon in self.daemons.items() if other != node}
         return Restart(now, self.ring, others, self.master, self.agreed, self.files)
 
@@ -75,7 +80,7 @@ class RestartChecker:
         return self._acted() or next((why for node in self.watched if (why := self._noticed(node, able)) is not None), None)
 
     def _still(self, node: NodeId, each: Restart) -> bool:
-        """Return whether nothing else has happened since the restart."""
+        """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
         world = self.world
         corosync, daemon, past = world.totem.nodes.get(node), world.daemons.get(node), world.heap.now - each.since
         if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
@@ -88,7 +93,7 @@ class RestartChecker:
         if each.next is None and world.machines[node].barred:
             return False  # the daemon cannot start, and cli/let_go may have released its duties
         if any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes):
-            return False  # a new process checks at once whether it can serve
+            return False  # the master may change: a new daemon checks at once whether its node can run the service
         if world.machines[node].status_lies:
             return False  # a new process checks the service once, and stops it if the hook reports it as broken
         if each.next is None and daemon is not None and past < world.options.timing.restart_ms - EARLY_MS:
@@ -99,7 +104,7 @@ class RestartChecker:
         return going and self._files(each.ring) == each.files and past < WATCHED_MS
 
     def _rest(self, able: dict[NodeId, State]) -> None:
-        """Record the daemons that could be restarted now: their quorate ring is one settled view with a master."""
+        """Record the daemons whose restart would be checked: those in a quorate ring with one settled view and a master."""
         world = self.world
         self.rested.clear()
         for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():
@@ -144,7 +149,7 @@ class RestartChecker:
         return None
 
     def _same_files(self, each: Restart) -> bool:
-        """Return whether all files are unchanged: the election depends on them."""
+        """Return whether corosync.conf is unchanged on all members. A changed file could lead to a different master."""
         return all(file == each.agreed for file in self._files(each.ring))
 
     def _files(self, ring: "Ring") -> tuple[ConfigId, ...]:

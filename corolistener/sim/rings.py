@@ -20,7 +20,7 @@ Process = tuple[NodeId, int]
 def group_news(
     group: Iterable[Process], joined: tuple[NodeId, ...], left: tuple[tuple[NodeId, Departure], ...]
 ) -> GroupChanged:
-    """Return the event that CPG reports for a change after which these processes are in the group."""
+    """Return the CPG event for a membership change. `group` lists the processes in the group after the change."""
     return GroupChanged(tuple(sorted({node for node, _ in group})), joined, left, tuple(sorted(group)))
 
 
@@ -52,8 +52,12 @@ class Item:
 
 @dataclass(slots=True, eq=False)
 class Ring:
-    """One ring and its ordered items. `done`: the number of items that each node has received. `limit`: the position up to
-    which each node can still receive items after the ring broke. `votes`: the votequorum state of each node."""
+    """One ring and its totally ordered items (messages, joins and leaves).
+
+    - `done`: the number of items that each node has received.
+    - `limit`: None while the ring is intact. After the ring broke, the position up to which each node still receives items.
+    - `votes`: the votequorum state of each node.
+    """
 
     id: RingId
     nodes: tuple[NodeId, ...]
@@ -62,11 +66,11 @@ class Ring:
     limit: dict[NodeId, int] | None = None
     votes: dict[NodeId, Counting] = field(default_factory=dict)
     held: bool = False
-    """The ring carries no messages, but does not break."""
+    """True if the ring is stalled: it delivers no messages, but its membership is unchanged."""
     lost: int | None = None
-    """The position of a packet that is too large for a path: all later messages wait for it."""
+    """The position in `log` of a packet that exceeds the path MTU, or None. That packet blocks all later messages."""
 
     @property
     def carried(self) -> int:
-        """Return up to which position the ring carries messages now."""
+        """Return the position in `log` up to which messages can currently be delivered."""
         return min(self.done.values()) if self.held else len(self.log) if self.lost is None else self.lost

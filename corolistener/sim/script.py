@@ -1,8 +1,9 @@
-"""The language of stories: commands that act on a world, and the resulting notes and actions of the nodes.
+"""The language of stories (scenario files): commands for a simulated cluster, and the expected output of its nodes.
 
-A story is a text file. Its first lines give the reason for the story. Then follow blocks. A block has commands, a line `----`,
-and the notes and actions of the nodes since the block before, one line each. If several nodes do the same within 100 ms, that
-is one line. The result of an action is shown only if it failed. `show` adds the current state.
+A story is a text file. It begins with comment lines that explain its purpose, followed by blocks. A block has commands, a line
+`----`, and the nodes' log entries and actions since the previous block, one per line. Identical output of several nodes within
+100 ms is merged into one line. An action's result is shown only if the action failed. The command `show` prints the current
+state.
 """
 
 from collections.abc import Callable
@@ -47,7 +48,11 @@ TOGETHER_MS, SETTLE_MS = 100, 60_000
 
 @dataclass(slots=True)
 class Block:
-    """Commands and their expected output. `line`: where the block begins in the file. `expects`: the block has a `----`."""
+    """Commands and their expected output.
+
+    - `line`: the line number at which the block begins.
+    - `expects`: True if the block has a `----` line, which introduces the expected output.
+    """
 
     commands: list[str] = field(default_factory=list)
     output: list[str] = field(default_factory=list)
@@ -57,14 +62,14 @@ class Block:
 
 @dataclass(slots=True)
 class Story:
-    """A parsed file: the reason, and the blocks."""
+    """A parsed story file: the opening comment that explains its purpose (`reason`), and its blocks of commands."""
 
     reason: list[str]
     blocks: list[Block]
 
 
 def parse(text: str, path: str = "story") -> Story:
-    """Parse a story. Raises ConfigError with path and line if it has no reason or no commands."""
+    """Parse a story. Raises ConfigError with path and line if the opening comment or the commands are missing."""
     lines = text.splitlines()
     first = next((number for number, line in enumerate(lines) if not line.startswith("#")), len(lines))
     if not first:
@@ -89,7 +94,7 @@ def parse(text: str, path: str = "story") -> Story:
 
 
 def told(story: Story) -> str:
-    """Return the text of the story, with the output that its commands have now."""
+    """Run the story, and return its text with the expected output replaced by the actual output."""
     teller = Teller()
     parts = ["\n".join(story.reason)]
     for block in story.blocks:
@@ -245,7 +250,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.totem.cut([])
 
     def do_deaf(self, name: str, *others: str) -> None:
-        """This node and the named nodes do not hear each other, but all other nodes hear them."""
+        """Block traffic between the node `name` and each node in `others`. All other links keep working."""
         corosync_lane.hush(self.w, ((self._node(name), other) for other in self._nodes(others)))
 
     def do_hear(self) -> None:
@@ -340,7 +345,7 @@ class Teller(VmVerbs, FaultVerbs):
             self.w.configure(machine.id)
 
     def do_hand_remove(self, name: str, other: str, version: str) -> None:
-        """A person removes a node from the file of a node that is off."""
+        """Remove the node `other` by hand from the corosync.conf of the powered-off node `name`."""
         machine = self.w.machines[self._node(name)]
         old = machine.disk.load()[0].id.version
         line = b"config_version: %d\n"
@@ -412,7 +417,7 @@ class Teller(VmVerbs, FaultVerbs):
         return ", ".join([*["acting"] * state.role.acting, state.role.phase.value, *has])
 
     def do_priorities(self, name: str) -> None:
-        """Show the priorities in this node's file."""
+        """Show the node priorities in this node's corosync.conf."""
         cluster_facts, _ = self.w.machines[self._node(name)].disk.load()
         self.extra.append("priorities " + " ".join(f"n{entry.id}={entry.priority}" for entry in cluster_facts.nodes))
 

@@ -92,14 +92,21 @@ class VmVerbs:
         return self.world.estate
 
     def do_vms(self, *words: str) -> None:
-        """`vms [watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N]`"""
+        """Enable VMs in the simulated cluster.
+
+        `vms [watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N]`
+        """
         assert self.world is not None
         self.world.take_in(read_options(words))
 
     def do_vm(self, verb: str, *words: str) -> None:
-        """Run a user's command: `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G]
-        [nodes=n1,n2]`, or `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`. `vanish`: the VM is destroyed, and the
-        hypervisor's list shows that 1 s before the event arrives."""
+        """Simulate a user's action on VMs.
+
+        - `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`
+        - `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`
+
+        `vanish` destroys the VM so that it disappears from the hypervisor's list 1 s before the event with the cause arrives.
+        """
         options = [word for word in words if "=" in word]
         plain = [word for word in words if "=" not in word]
         at = plain.index("on") if "on" in plain else len(plain)
@@ -131,7 +138,7 @@ class VmVerbs:
                 raise ValueError(f"nobody can {verb!r} a vm")
 
     def do_hypervisor(self, name: str, state: str) -> None:
-        """`hypervisor n1 stop|start`"""
+        """Stop or start a node's hypervisor: `hypervisor n1 stop|start`."""
         if state not in ("stop", "start"):
             raise ValueError("a hypervisor can stop or start")
         self.estate.stop_hypervisor(_node(name)) if state == "stop" else self.estate.start_hypervisor(_node(name))
@@ -147,7 +154,7 @@ class VmVerbs:
         self.estate.nodes[_node(name)].watchdog.works = state == "works"
 
     def do_storage(self, name: str, state: str) -> None:
-        """`storage n1 lost|back`"""
+        """Remove or restore a node's access to the shared storage: `storage n1 lost|back`."""
         storages = self.estate.nodes[_node(name)].hypervisor.storages
         storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
 
@@ -162,7 +169,7 @@ class VmVerbs:
         self.world.machines[_node(name)].memory.full = state == "full"
 
     def do_fence(self, *words: str) -> None:
-        """`fence --confirm n3 at n1`"""
+        """Confirm as an operator that a node is off. `fence --confirm n3 at n1` sends the confirmation about n3 to n1."""
         flag, node, _, at = words
         if flag != "--confirm":
             raise ValueError("fence --confirm NODE at NODE")

@@ -1,8 +1,8 @@
-"""Generates a whole random run from one seed: a cluster, its timing and a list of faults. Then all faults end, and the cluster
-must settle.
+"""Generates a whole random run from one seed: a cluster, its timing and a list of faults. At the end of the run all faults are
+lifted, and the cluster must settle.
 
-The plan is complete before the run begins, and the world has its own random numbers. So removing faults from a plan changes
-nothing else in it. `shrink` depends on that.
+The plan is complete before the run begins, and the simulation uses a separate random generator. So removing faults from a plan
+does not change the rest of the plan. `shrink` depends on this property.
 """
 
 from collections.abc import Mapping, Sequence
@@ -33,13 +33,14 @@ HEALED_MS = 150_000
 STEADY_MS = 6_000
 CREATING_MS = 6_000
 LONGER = 0.25
-"""With VMs this share of faults lasts five times as long, because the deadlines for lost nodes are longer than others."""
+"""In runs with VMs, this fraction of the faults lasts five times as long. Otherwise few faults would outlast the timeouts for
+lost nodes, which are longer than the other timeouts."""
 PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
 PACES = (1, 1, 4, 12, 12)
 """Factors for the pauses between faults in runs with VMs. Longer pauses let long operations finish."""
 SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
-"""The share of all kinds of faults that a run has (swarm testing). A run with few kinds has each of them often and undisturbed.
-Some errors need the same kind three times in a row, which hardly happens among seventy kinds."""
+"""Choices for the fraction of fault kinds that a run enables (swarm testing). With few kinds enabled, each kind occurs often
+and with little interference. Some bugs need the same kind three times in a row, which is unlikely among seventy kinds."""
 TIMINGS = ((500, 5130), (500, 5130), (500, 5130), (200, 3000), (1000, 8000))
 """Pairs of heartbeat_ms and lease_ms that safety.md allows."""
 RECONCILE_MS = (90_000, 15_000, 5000, 1000)
@@ -48,8 +49,11 @@ CONDITIONAL = 0.25
 INSTALLED = 0.1
 """The share of clusters that are installed while their VMs already run."""
 GOES_BACK = "store-goes-back"
-"""The fault that rolls a ledger file back. It is not combined with nodes that stay off, are new, are removed, or have few
-votes. In such runs one lost disk may leave no majority of disks, and the ledger correctly waits for an operator."""
+"""The name of the fault that rolls a ledger file back.
+
+The fault is not used in runs in which nodes stay off, are added or removed, or have unequal votes. In such runs, the disks that
+remain after one rollback may not be a majority, and then the cluster correctly waits for an operator.
+"""
 IDENTITIES = 0.35
 """The share of runs in which users and administrators change the identity of VMs."""
 
@@ -73,7 +77,7 @@ class Plan:
     absent: tuple[NodeId, ...] = ()
     """Nodes that stay off at the end of the run. Their VMs must run elsewhere."""
     later: tuple[NodeId, ...] = ()
-    """Nodes that the file does not list at first."""
+    """Nodes that are missing from the initial corosync.conf and are added during the run."""
 
     def head(self) -> list[str]:
         """Return lines of text that describe the plan without its faults."""
@@ -116,7 +120,7 @@ class Plan:
 
 
 def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = FAULTS_MS, vms: int = 0) -> Plan:
-    """Generate a run from a seed. `nodes`: the range of the number of nodes, within 2 to 9. `vms`: the maximum of VMs."""
+    """Generate a run from a seed, with at most `vms` VMs. `nodes` is the minimum and maximum node count, within 2 to 9."""
     dice = Random(seed)
     count = dice.randint(*nodes)
     options = Options(
@@ -145,7 +149,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         absent, pace = drawn.absent, dice.choice(PACES)
         entries += episodes(dice, names, now, ends, drawn.excluded)
         options.vms = read_options(words)
-        options.serving = Serving(promotes=options.database)  # promotion needs proofs, which exist only with VMs
+        options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
         weights = tuple((name, weight * (name not in drawn.excluded)) for name, weight in weights)
         weights = weights if any(weight for _, weight in weights) else (("cut", 1),)
     while now < ends:
@@ -157,7 +161,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         options.quorum, more = draw_votes(seed, names, now_first, ends)
         entries += more
         absent = absent if may_stay_off(options.quorum, names, absent) else ()
-    if vms:  # chosen last, so that older seeds keep all other values
+    if vms:  # these values are drawn last, so that existing seeds still produce the same earlier values
         reconcile_ms = dice.choice(RECONCILE_MS)
         options.timing = replace(options.timing, reconcile_ms=reconcile_ms, start_grace_ms=dice.choice(START_GRACE_MS))
         if dice.random() < INSTALLED:
@@ -211,14 +215,19 @@ def _entry(
 
 
 def _identities(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
-    """Generate a few changes of VM identities. Hiding a VM restarts a daemon, so it is omitted if no daemon may be killed."""
+    """Generate a few faults that change VM identities. `vm-hidden` restarts a daemon, so that fault is omitted if `excluded`
+    forbids killing daemons."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
     weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
     return [_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
 
 
 class Played:
-    """A plan being played. `world` can be inspected afterwards. `violation`: what was wrong, and when."""
+    """The execution of a plan.
+
+    - `world`: the simulated cluster, which can be inspected after the run.
+    - `violation`: the time and description of the violation, or None.
+    """
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
@@ -227,7 +236,8 @@ class Played:
         self.world.totem.quorum_first = plan.quorum_first
 
     def play(self) -> None:
-        """Play the plan to its end or to the first violation. Raises checkers.Violated with the time, for any exception."""
+        """Play the plan to its end or to the first violation. Any exception is re-raised as checkers.Violated, with the
+        simulated time in the message."""
         try:
             for when, node in self.plan.boots:
                 self.world.heap.at(when, lambda node=node: self.world.power_on(node))  # type: ignore[misc]
@@ -259,7 +269,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.hung.clear()
         service_faults.restore(world, node)
         if world.estate is not None:
-            world.estate.go_on(node)  # do this first: checkers must know that the hypervisor works only from now on
+            world.estate.go_on(node)  # first record when the hypervisor recovered: checkers count timeouts from then
         if not machine.device:
             machine.device = True
             world.observe(node, DeviceCame())
@@ -283,7 +293,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
         world.pass_time(500)
         if world.estate is not None:
             world.estate.keep_up(absent)
-        for node in world.machines:  # systemd restarts corosync after a refusal, and the daemon, too
+        for node in world.machines:  # like systemd, restart any corosync that exited (stale config) and any dead daemon
             world.start_corosync(node)
             world.start_daemon(node)
         if world.heap.now - asked >= list_faults.AGAIN_MS:

@@ -18,13 +18,18 @@ FENCING = (
     ("watchdog=off", "proofs=farewell,suspend,operator"),
 )
 STANDS_STILL = 0.7
-"""The share of clusters on virtual machines in which one machine is suspended for longer than any deadline."""
+"""Among clusters whose nodes are virtual machines, the fraction in which one node is suspended for longer than any timeout."""
 
 
 @dataclass(frozen=True, slots=True)
 class VmDraw:
-    """The generated values. `words`: the arguments of the command `vms`. `created`: the VMs. `excluded`: faults that the
-    cluster's assumptions forbid. `absent`: nodes that stay off at the end, always a minority."""
+    """The randomly generated VM part of a plan.
+
+    - `words`: the arguments of the story command `vms`.
+    - `created`: the plan entries that create the VMs, and possibly an entry that suspends a node.
+    - `excluded`: the faults that must not occur, because they would break the assumptions of the cluster's fencing setup.
+    - `absent`: the nodes that stay off at the end of the run, always a minority.
+    """
 
     words: tuple[str, ...]
     created: tuple[Entry, ...]

@@ -1,5 +1,8 @@
-"""Generates the random values for votes: weights, expected votes, options of votequorum, a quorum device, and their faults. A
-separate random generator keeps the other values of a seed unchanged."""
+"""Generates the random quorum setup of a run: votes per node, expected votes, votequorum options, a quorum device, and the
+related faults.
+
+A separate random generator is used, so that these choices do not change the other values generated from the seed.
+"""
 
 from collections.abc import Callable
 from random import Random
@@ -49,13 +52,13 @@ KINDS: tuple[Draw, ...] = (_weights, _too_few, _too_few, _last_man, _tie, _devic
 
 
 def draw_votes(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[QuorumOptions, list[Entry]]:
-    """Generate the vote settings of the file, and random faults of votes between `begin` and `ends`."""
+    """Generate the quorum settings of corosync.conf, and random quorum faults between the times `begin` and `ends`."""
     dice = Random(f"votes of {seed}")
     options = QuorumOptions() if dice.random() < PLAIN else dice.choice(KINDS)(dice, len(nodes))
     faults = [name for name in VOTES_FAULTS if options.device or not name.startswith("device")]
     entries, now = list[Entry](), begin
     if options != QuorumOptions() and dice.random() < 0.3:
-        entries.append(_parts(dice, nodes, 0, dice.choice(APART_MS)))  # a cold start in two parts
+        entries.append(_parts(dice, nodes, 0, dice.choice(APART_MS)))  # the cluster boots with a partitioned network
     for _ in range(dice.choice(SHARES)):
         now += dice.randint(*EVERY_MS)
         name = dice.choices(faults, [VOTES_FAULTS[each].weight for each in faults])[0]
@@ -76,7 +79,7 @@ def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
 
 
 def may_stay_off(options: QuorumOptions, nodes: list[NodeId], absent: tuple[NodeId, ...]) -> bool:
-    """Return whether the others can continue without these nodes: they have a majority, and need not see all nodes first."""
+    """Return whether the cluster works without the `absent` nodes: the rest has a majority, and wait_for_all is not set."""
     votes = {node: options.votes_of(node - 1) for node in nodes}
     there = sum(count for node, count in votes.items() if node not in absent)
     most = 2 * there > sum(votes.values()) and 2 * there > sum(votes.values()) - options.device

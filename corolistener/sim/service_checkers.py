@@ -1,8 +1,10 @@
-"""Checks that the service executes on one node only, even if its stop, its hook or its daemon fails.
+"""Checks that the service runs on only one node, even if stopping the service, its hook or the daemon fails.
 
-One double execution is allowed, because it is a documented limit (safety.md, rule 4). It has three conditions. No member of the
-other node's ring can reach this node. This node's daemon was running when these members lost contact. The daemon has failed
-since then, or has only just returned.
+There is one exception, a documented limitation (safety.md, rule 4). The service may still run on node A while it runs on node B
+if all of the following hold:
+- No member of B's ring can reach A.
+- A's daemon was running when these members lost contact with A.
+- A's daemon has failed since then, and is still down or has only just come back.
 """
 
 from collections.abc import Collection
@@ -18,20 +20,25 @@ if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
 
 KILLED_MS = 500
-"""The time within which a daemon must kill the service after the daemon was paused and continues."""
+"""The time within which a daemon must kill the service after resuming from a pause."""
 FORMED_MS = 1000
-"""The time until a new ring has formed after a machine was frozen together with its clock. Only then does the machine learn
-that time has passed. The time for an orderly stop of the service begins then, because by that clock the lease was still
-valid."""
+"""The time that a new ring needs to form after a frozen machine resumes.
+
+If the machine's clock was frozen too, its lease still appears valid, and only the new ring reveals that time has passed. So the
+grace period for stopping the service is counted from the formation of that ring.
+"""
 SEEN_MS = 500
-"""The time until all daemons of a ring know of an event in that ring."""
+"""The time within which an event in a ring reaches all daemons of that ring."""
 UNABLE_MOST_MS = 30_000
 
 
 @dataclass(slots=True)
 class Away:
-    """A daemon that does not act. `dead`: the process has ended; otherwise it is paused. `known`: the daemons that know of this
-    absence."""
+    """An outage of a daemon.
+
+    - `dead`: True if the process has ended, False if it is paused.
+    - `known`: the other daemons that have detected the outage or were informed of it.
+    """
 
     since: int
     dead: bool
@@ -40,7 +47,11 @@ class Away:
 
 @dataclass(slots=True)
 class Back:
-    """A daemon that acts again. `dead`: it is a new process. `stood`: its whole machine was frozen, perhaps with its clock."""
+    """The return of a daemon after an outage.
+
+    - `dead`: True if the old process had ended, so that the daemon is a new process.
+    - `stood`: True if the whole machine was frozen, possibly including its clock.
+    """
 
     since: int
     dead: bool
@@ -48,23 +59,26 @@ class Back:
 
 
 class ServiceChecker:
-    """Checks where the service executes, which daemons know that another one is away, and how a cluster starts."""
+    """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup.
+
+    To recognize permitted exceptions, the checker tracks which daemons have detected the outage of another daemon.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.excused: dict[NodeId, Away] = {}
-        """For each node, the absence of its daemon that permits a double execution. It stays valid if the node returns to the
-        ring without a daemon."""
+        """For each node, the daemon outage during which the service may run both there and on another node. The exception still
+        applies if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
-        """The nodes that acted as master in a ring that a daemon was in, by daemon."""
+        """For each daemon, the nodes that have acted as master in any ring that the daemon was in."""
         self.changed: dict[object, tuple[object, int]] = {}
         """The daemons in each ring, and since when the ring has had exactly these daemons."""
         self.lined: dict[Daemon, int] = {}
         """Since when each daemon has been in a quorate view."""
         self.together: dict[tuple[Daemon, NodeId], int] = {}
-        """Since when a daemon that knows of no master has had a node in its ring."""
+        """For each pair (daemon, node), when the node entered the daemon's ring. Kept until the daemon first sees a master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
 
     def look(self) -> str | None:
@@ -83,7 +97,8 @@ class ServiceChecker:
         return [node for node, machine in machines if machine.powered and machine.service and not machine.frozen]
 
     def _twice(self, starts: NodeId | None) -> str | None:
-        """Return why the service executes on two nodes, or is about to. `starts`: the node where it is being started."""
+        """Return a violation if the service runs on two nodes. The node `starts`, if given, is about to start the service and
+        is counted as running it."""
         running = sorted({*self.executing(), *([starts] if starts is not None else [])})
         for index, one in enumerate(running):
             for other in running[index + 1 :]:
@@ -97,12 +112,15 @@ class ServiceChecker:
         return f"the database is a primary on {found}" if len(found) > 1 else None
 
     def before(self, node: NodeId) -> str | None:
-        """Check a start of the service immediately before it."""
+        """Return a violation if starting the service on this node now would make it run on two nodes."""
         return self._twice(node)
 
     def _excused(self, node: NodeId, other: NodeId) -> bool:
-        """Return whether the service may still execute on `node`: `other` could not reach that node, and its daemon has failed
-        since then or has just returned."""
+        """Return whether the service is allowed to run on `node` although it also runs on `other`.
+
+        This is allowed if `other` lost contact with `node`, and the daemon of `node` then failed and is still down or has only
+        just come back.
+        """
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
         away = self.away.get(node)
@@ -112,18 +130,18 @@ class ServiceChecker:
             return self.excused.get(node) is away
         back, timing = self.back.get(node), self.world.options.timing
         if back is None or (back.dead and together and node not in self.excused):
-            return False  # a paused daemon is back in the ring before it notices the pause
+            return False  # not for paused daemons: they are back in the ring before they detect the pause
         noticed_ms = timing.restart_ms if back.dead else FORMED_MS
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
 
     def _known(self, away: Away, other: NodeId) -> bool:
-        """Return whether a daemon in the ring of `other` knows of the absence `away`, seen while that node was in the ring."""
+        """Return whether any daemon in the ring of `other` has detected the daemon outage `away` or was informed of it."""
         nodes = self.world.totem.nodes
         ring = nodes[other].ring.nodes if other in nodes else ()
         return any(self.world.daemons.get(node) in away.known for node in ring)
 
-    # Knowledge of the daemons
+    # Tracking which outages and masters each daemon has seen
 
     def _rings(self) -> "dict[object, list[Daemon]]":
         """Return all rings, with the daemons that are connected in each."""
@@ -162,7 +180,10 @@ class ServiceChecker:
         self.together = {pair: self.together.get(pair, now) for pair in pairs}
 
     def _who_knows(self, rings: "dict[object, list[Daemon]]") -> None:
-        """Record the daemons that know of an absence: they noticed it in the node's ring, or met a daemon that knows."""
+        """Record which daemons are aware of each daemon outage, and which masters each daemon has seen.
+
+        A daemon becomes aware of an outage by sharing a ring with the affected node, or with a daemon that is already aware.
+        """
         now, timing = self.world.heap.now, self.world.options.timing
         for node, away in self.away.items():
             if not self.world.machines[node].service:
@@ -183,7 +204,7 @@ class ServiceChecker:
                 if s.elected.master is not None and s.quorate and s.lease.ever_held:
                     self.masters.setdefault(daemon, set()).add(s.elected.master)
             each = [self.masters.get(daemon, set()) for daemon in daemons]
-            if any(known != each[0] for known in each):  # the daemons of a ring share their knowledge of masters
+            if any(known != each[0] for known in each):  # daemons in one ring exchange which masters they have seen
                 told = set[NodeId]().union(*each)
                 for daemon in daemons:
                     self.masters.setdefault(daemon, set()).update(told)
@@ -194,7 +215,8 @@ class ServiceChecker:
         return next(each.ring.nodes for each in self.world.totem.nodes.values() if each.ring.id == ring)
 
     def _started_too_soon(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """The first master must wait for every daemon of the ring. A member may have waited in an earlier ring."""
+        """Check that the cluster's first master waited for the daemons of all nodes in the ring before acting. The time that a
+        member waited in an earlier ring counts, too."""
         now, hello_ms = self.world.heap.now, self.world.options.timing.hello_ms
         for ring, daemons in rings.items():
             acting = [daemon for daemon in daemons if daemon.pump.core.state.role.acting]
@@ -254,8 +276,11 @@ def _settled(daemon: "Daemon") -> bool:
 
 
 def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
-    """Return whether the daemon has the master's file, is admitted, and has been able to serve long enough for all nodes to
-    know that."""
+    """Return whether `daemon` could replace the master `acting`.
+
+    The daemon must have the same corosync.conf as the master and must not be quarantined. Its node must also have been able to
+    run the service long enough for that information to reach all nodes.
+    """
     if daemon is acting:
         return False
     world = daemon.world

@@ -1,5 +1,5 @@
-"""Faults of the service and of the master's duties: stops that are slow or hang, a status that is wrong, a daemon that stays
-away while its node runs, a machine that cannot take the duties of a master."""
+"""Faults of the service and of the master's duties: slow or hanging service stops, a wrong service status, a daemon that stays
+down while its node runs, and a machine that cannot take the duties of a master."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -27,8 +27,10 @@ def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Declare in the settings that the service cannot be killed, and needs the time in `words` to stop. The service really
-    survives kills only after all nodes know this setting."""
+    """Configure the service as not killable, with the stop time given in `words`.
+
+    The simulated service starts to survive kills only after this setting has reached all nodes.
+    """
     machine, stop_ms = world.machines[node], int(words[0].removesuffix("ms"))
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
     serving.serve(world, node, replace(world.options.serving, stop_ms=stop_ms, killable=False))

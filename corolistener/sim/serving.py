@@ -1,4 +1,5 @@
-"""The parts of the service outside the daemons: the cleanup program (cli/let_go), settings, and a master's prerequisites."""
+"""Simulates the environment of the service: the cleanup program (cli/let_go), the service settings, and the check whether a
+node can be master."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""Simulates settings that differ between nodes although members rely on them, and checks that the differences are reported."""
+"""Simulates nodes that disagree on settings that should be the same cluster-wide, and checks that the mismatch is reported."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -26,9 +26,9 @@ def care_of(said: Said) -> dict[str, Any]:
 
 
 class SettingsChecker:
-    """The status of each member names every setting that differs from another member of its view, and nothing else.
+    """Checks that each member's status lists exactly the settings that differ from those of another member of its view.
 
-    Settings belong to a process and are in its first Hello, so there is no delay.
+    The check allows no delay, because a daemon's settings are fixed at its start and are sent in its first Hello.
     """
 
     def __init__(self, world: "World") -> None:
@@ -49,7 +49,8 @@ class SettingsChecker:
         return None
 
     def _differ(self, node: NodeId, other: NodeId, state: State) -> dict[str, tuple[str, str]] | None:
-        """Return the differences; None if another process already runs on the other node."""
+        """Return the settings that differ between `node` and `other`. Returns None if the daemon of `other` has ended or
+        restarted since the view in `state` was formed."""
         daemon = self.world.daemons.get(other)
         if daemon is None or daemon.config.incarnation != state.group.peers[other].incarnation:
             return None

@@ -11,9 +11,9 @@ T = TypeVar("T")
 
 
 def shortest(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
-    """Return a part of `items`, in their order, that fails and from which no single item can be removed.
+    """Return a minimal subsequence of `items` for which `fails` is true: removing any single item makes `fails` false.
 
-    `fails` must be true for all items together; otherwise they are returned unchanged.
+    `fails(items)` must be true; otherwise `items` is returned unchanged.
     """
     left, parts = list(items), 2
     while len(left) >= 2:

@@ -1,7 +1,7 @@
-"""The start of a cluster is not a failure: no fence agent may switch off a machine that is still booting.
+"""Checks that no fence agent switches off a machine that is still booting after a cold start of the cluster.
 
-The checker keeps its own record. The record is reset when no machine has power. A node is regarded as seen if its daemon was in
-a group with another node's daemon.
+The checker keeps its own record of the nodes seen since the cold start, and resets the record when all machines are off. A node
+counts as seen once its daemon has run or has appeared in another daemon's group.
 """
 
 from typing import TYPE_CHECKING
@@ -16,7 +16,11 @@ SLACK_MS = 100
 
 
 class StartChecker:
-    """Checks fencing after a cold start. `seen`: the nodes seen since then. `begun`: the time of the first lease, in ms."""
+    """Checks fencing after a cold start.
+
+    - `seen`: the nodes whose daemon has been seen since the cold start.
+    - `begun`: the time in ms at which the first node got a lease after the cold start.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -24,7 +28,7 @@ class StartChecker:
         self.begun: int | None = None
 
     def look(self) -> None:
-        """Update the record. This is cheap when all nodes have been seen."""
+        """Record newly seen nodes and the time of the first lease. The call is cheap once all nodes have been seen."""
         machines, daemons = self.world.machines, self.world.daemons
         if not any(machine.powered for machine in machines.values()):
             self.seen, self.begun = set(), None
@@ -38,15 +42,15 @@ class StartChecker:
                 self.begun = self.world.heap.now
 
     def fenced(self, by: NodeId, node: NodeId) -> str | None:
-        """Return why a fence agent must not begin its work on this node, or None."""
+        """Return a violation if it is too early for the node `by` to fence `node`; otherwise None."""
         machine, grace_ms = self.world.machines[node], self.world.options.timing.start_grace_ms
         if self.world.estate is not None and node in self.world.estate.to_fence:
-            return None  # an operator's request is carried out at once
+            return None  # no grace period applies to a fence that an operator requested
         if not machine.powered or not machine.booting or node in self.seen:
             return None
         passed = self.world.heap.now - (self.begun if self.begun is not None else self.world.heap.now)
         if passed + SLACK_MS < grace_ms:
             return f"node {by} has node {node} switched off, which boots, {passed} ms after the start"
         if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
-            return f"node {by} has node {node} switched off, whose corosync has come"  # the node gets 5 times as long
+            return f"node {by} has node {node} switched off, whose corosync has come"  # corosync is up: 5 times the grace
         return None

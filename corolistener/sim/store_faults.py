@@ -1,11 +1,12 @@
-"""Faults that roll back or clone ledger files: the machine boots with a file that differs from its last write.
+"""Faults that roll back or clone ledger files: the machine boots with a file that differs from what it last wrote.
 
-The marks of the file show that a `backup` or a `clone` is not the file written here last (effects/ledger_sqlite). A `snapshot`
-rolls back the file, its marks and everything else on the disk, so only other nodes can detect it. No guarantee covers a change
-that no remaining node knows. So a snapshot goes back only to a version that all other disks know to be outdated.
-
-The disk of `another` cluster has an intact file with a higher version, in which every VM is on another node. Only stories use
-it: in random runs the checkers would have to distinguish such ledgers from this cluster's.
+- `backup`, `clone`: the file is replaced with an older copy or with another node's file. The node detects the replacement by
+  the file's marks (see effects/ledger_sqlite).
+- `snapshot`: the whole disk is rolled back, including the marks, so only other nodes can detect the rollback. The cluster gives
+  no guarantee for a change of which no node has a record. So the fault chooses a version only if all other disks record that
+  this node had a newer version.
+- `another`: the file comes from another cluster. It is intact, has a higher version, and places the VMs on other nodes. Only
+  stories use this variant, because in random runs the checkers would have to distinguish the ledgers of the two clusters.
 """
 
 from collections.abc import Sequence
@@ -25,7 +26,11 @@ if TYPE_CHECKING:
 
 
 def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Replace the ledger file: `backup 5` by the fifth newest backup, `snapshot 1`, or `clone n2` by another node's file."""
+    """Power the node off and replace its ledger file.
+
+    `words` selects the replacement: `backup 5` is the fifth newest backup, `snapshot 1` is the newest suitable disk snapshot,
+    and `clone n2` is the file of node 2.
+    """
     how, which = words
     memory, others = world.machines[node].memory, [m.memory for n, m in world.machines.items() if n != node]
     if not accounts.kept(world, [each for each in world.machines if each != node and not _went_back(world, each)]):

@@ -13,12 +13,15 @@ if TYPE_CHECKING:
 
 LOOK_MS = 100
 SPOKEN_MS = (500, 2000, 4000)
-"""Delays from the operator's confirmation to the real power-off. They are shorter than the shortest lease plus its grace time,
-during which no node may rely on the confirmation."""
+"""Possible delays between an operator's confirmation that a node is off and the actual power-off.
+
+After a confirmation, the cluster waits for one lease plus the grace time. All delays are shorter than the shortest such wait.
+"""
 
 
 def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Suspend a virtual machine with its clock, timers and watchdog. Later it continues as if no time had passed."""
+    """Suspend a node that is itself a virtual machine, including its clock, timers and watchdog. The node later resumes as if
+    no time had passed."""
     daemon = world.daemons.get(node)
     if world.estate is None or not world.estate.options.weak or daemon is None or daemon.paused:
         return None
@@ -37,12 +40,15 @@ def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo
 
 
 def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """corosync hangs on a node: the node continues under its lease, and the others lose it. An operator confirms that it is
-    off, but cuts its power only some seconds later."""
+    """Simulate an operator who confirms too early that a node is off.
+
+    corosync hangs on the node, so the node drops out of the ring but keeps acting under its lease. The operator confirms that
+    the node is off, and cuts the power only some seconds later.
+    """
     estate, machine = world.estate, world.machines[node]
     daemon = world.daemons.get(node)
     if estate is None or daemon is None or not daemon.responsive or machine.hung or not estate.nodes[node].hypervisor.answers:
-        return None  # a node that cannot release its duties by itself would need more than the promised wait
+        return None  # skip the fault: the wait after a confirmation suffices only if the node can release its duties
     if node not in world.totem.nodes or not world.totem.quorate(node):
         return None
     world.totem.freeze(node, True)

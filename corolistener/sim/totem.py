@@ -1,10 +1,10 @@
-"""A virtual corosync: rings with agreed order, CPG, quorum and votes.
+"""A virtual corosync with rings, agreed order, CPG and quorum. It follows behaviour/corosync-3.md and exec/cpg.c.
 
-It behaves as the real one does (behaviour/corosync-3.md and exec/cpg.c):
-- All members of a ring receive its messages in one order. If a ring breaks, a last message may reach only the sender's side.
-- After a new ring come the group changes (first all leaves, then each join), and the totem callback last.
-- Quorum comes on another descriptor, before or after. The sequence of a new ring is 4 higher than any its nodes have seen.
-- Messages sent while a ring is broken are sent in the next ring.
+- All members of a ring receive messages in the same order. If a ring breaks, the last ones may reach only the sender's side.
+- When a ring forms, the client receives all group leaves, then each join, and finally the totem callback.
+- Quorum events use a separate file descriptor, so they can arrive before or after the group events.
+- A new ring's sequence number is 4 higher than the highest that its nodes have seen.
+- Messages sent while a ring is broken are delivered in the next ring.
 """
 
 from collections import deque
@@ -32,8 +32,8 @@ QUORUM_LAG_MS = (1, 0, 40)
 UNSENT_MOST = 40
 CROSSING = 0.3
 DISTURBED = (1, 0, 9)
-"""A random range. On 0, a ring forms although a member hears a node outside the ring. This is rare: with corosync 3.1.7, two
-nodes had a ring for 2 of 45 seconds, because a third node reached only one of them and asked it for a ring every 1.2 s."""
+"""Range of a random draw. If a member can reach a node outside the new ring, the ring forms only on a draw of 0. Measured with
+corosync 3.1.7: two nodes had a ring for only 2 of 45 s while a third node sent join requests to one of them every 1.2 s."""
 SAMPLE = "debian"
 """The cluster name in the corosync.conf that a distribution installs."""
 PACKED = 180
@@ -44,16 +44,15 @@ Tell = Callable[[NodeId, list[Heard]], None]
 
 @dataclass(slots=True)
 class Corosync:
-    """One node's corosync. `joined`: its client has received its own join. `life` counts its clients. `votes`: its votequorum,
-    with the file that it runs with. `alone`: it has been alone in its ring since it started."""
+    """The corosync process of one node. Its client is the node's daemon."""
 
     ring: Ring
-    votes: Counting
+    votes: Counting  # the votequorum state, including the corosync.conf that is loaded
     processes: set[Process] = field(default_factory=set)
     """The processes in the group."""
     outbox: deque[Item] = field(default_factory=deque)
-    joined: bool = False
-    life: int = 0
+    joined: bool = False  # True once the client has received the event for its own join
+    life: int = 0  # incremented whenever a client disconnects
     pid: int = 0
     """The process id of this corosync's client."""
     deliver_due: int = 0
@@ -61,7 +60,7 @@ class Corosync:
     """One entry for each item that will be delivered at `deliver_due`."""
     news_due: int = 0
     news: int = 0
-    alone: bool = True
+    alone: bool = True  # True if this corosync has been alone in its ring since it started
     frozen: bool = False
     told: VotesCounted | None = None
 
@@ -75,13 +74,13 @@ class Corosync:
 
 
 class Totem:
-    """All corosyncs and the network between them. `parts`: each node's part of a cut network. `deaf`: pairs in one part that do
-    not hear each other. They are never in one ring, and a node that hears both disturbs their rings."""
+    """The corosync processes of all nodes, and the network between them. `deaf` holds the pairs of nodes whose link is blocked.
+    The two nodes of a pair never share a ring, and a third node that reaches both makes their rings unstable."""
 
     def __init__(self, heap: Heap, chance: Chance, tell: Tell, refused: Callable[[NodeId], None]) -> None:
         self.heap, self.chance, self.tell, self.refused = heap, chance, tell, refused
         self.nodes: dict[NodeId, Corosync] = {}
-        self.parts: dict[NodeId, int] = {}
+        self.parts: dict[NodeId, int] = {}  # the number of the network partition that each node is in
         self.deaf: set[frozenset[NodeId]] = set()
         self._restless = 0
         self.sequence: dict[NodeId, int] = {}
@@ -90,12 +89,12 @@ class Totem:
         self.clean: set[NodeId] = set()
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
-        """For each node, the delay in ms from the end of its client until the client leaves the group. Used once."""
+        """For each node, the delay in ms between its client's next disconnect and the resulting group leave."""
         self.arbiter = Arbiter(self, heap, chance, self._recounted)
         self.strangers: set[NodeId] = set()
-        """Nodes whose corosync runs with a file of another cluster. They hear only each other."""
+        """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
         self.crossing = False
-        """At the next reload of files that differ, the announcements of expected votes cross."""
+        """If True, the nodes' announcements of expected votes race at the next reload of differing corosync.conf files."""
 
     # Changes of nodes and network
 
@@ -108,14 +107,14 @@ class Totem:
         self.reconsider()
 
     def stop(self, node: NodeId, clean: bool) -> None:
-        """End corosync. After a clean stop the other nodes know of it at once."""
+        """Stop corosync on this node. The other nodes detect a clean stop at once, without a timeout."""
         if self.nodes.pop(node, None) is not None:
             if clean:
                 self.clean.add(node)
             self.reconsider()
 
     def freeze(self, node: NodeId, frozen: bool) -> None:
-        """Stop the whole machine, or let it continue."""
+        """Freeze or unfreeze corosync on this node."""
         if node in self.nodes:
             self.nodes[node].frozen = frozen
             self.reconsider()
@@ -126,7 +125,7 @@ class Totem:
         self.reconsider()
 
     def hush(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-        """Block traffic within these pairs: they cannot share a ring, and other rings are unstable. No pairs: unblock all."""
+        """Block the link between the nodes of each pair, which makes the rings unstable. An empty `pairs` unblocks all."""
         self.deaf = {frozenset(pair) for pair in pairs}
         self._restless += 1
         self._stir(self._restless)
@@ -156,7 +155,7 @@ class Totem:
             self._go_on(ring)
 
     def mend(self) -> None:
-        """End all transport faults: corosync knows the MTU of all paths, and every ring delivers messages."""
+        """End all transport faults: let corosync discover the MTU of all paths, and resume all stalled rings."""
         for node in list(self.narrow):
             self.widen(node)
         for corosync in self.nodes.values():
@@ -175,7 +174,7 @@ class Totem:
         return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
 
     def reconsider(self) -> None:
-        """React to a change: break rings that cannot last, and schedule new ones."""
+        """Update the rings after a node or network change: break rings that lost a member, and schedule new rings."""
         components = self._components()
         of = {node: component for component in components for node in component}
         rings = {id(corosync.ring): corosync.ring for corosync in self.nodes.values()}
@@ -196,7 +195,7 @@ class Totem:
         return node in self.nodes and self.nodes[node].ring is ring
 
     def _components(self) -> list[frozenset[NodeId]]:
-        """Return the sets of nodes that all hear each other and can form a ring. Rotates through the possible partitions."""
+        """Split the nodes into fully connected sets that can form rings. With blocked links, the split varies over time."""
         awake = sorted(node for node, corosync in self.nodes.items() if not corosync.frozen)
         first = self._restless % len(awake) if self.deaf and awake else 0
         found: list[set[NodeId]] = []
@@ -273,7 +272,7 @@ class Totem:
         self.heap.after(votequorum.WINDOW_MS, partial(self._stand_alone, ring))
 
     def _recover(self, ring: Ring, side: list[NodeId]) -> None:
-        """Deliver the rest of an old ring: nodes that leave it together receive the same messages, and always their own."""
+        """Deliver an old ring's remaining messages. All nodes of `side` receive the same messages, including all they sent."""
         assert ring.limit is not None
         upto = max(*(ring.done[node] for node in side), *(ring.limit[node] for node in side))
         for node in side:
@@ -314,7 +313,7 @@ class Totem:
         self._put(node, Item(node, life=self.nodes[node].life, pid=pid))
 
     def other(self, item: Item) -> None:
-        """Put a join, a leave or a message of another process than the daemon into the group."""
+        """Inject a join, a leave or a message into the group on behalf of a process other than the daemon."""
         if item.node in self.nodes:
             self._put(item.node, item)
 
@@ -351,9 +350,9 @@ class Totem:
             self._schedule(corosync.ring, other)
 
     def _packet(self, node: NodeId, ring: Ring) -> int:
-        """Return the bytes that a node's daemon has in flight: corosync packs them together.
+        """Return the total size of the messages that a node's daemon has in flight, which corosync packs into one packet.
 
-        Messages of other programs do not count, because no daemon can leave room for them.
+        Messages of other programs are not counted, because the daemon cannot take their size into account.
         """
         process = node, self.nodes[node].pid
         own = [item.data for item in ring.log[ring.done[node] :] if (item.node, item.pid) == process and item.data is not None]
@@ -482,7 +481,7 @@ class Totem:
         self.heap.after(lag + self.chance.vary(3, 1, 20), lambda: tell(True))
 
     def reload(self, node: NodeId, read: Callable[[NodeId], FileRead]) -> None:
-        """Every node of the ring reads its own file again. If the files differ, announcements may cross."""
+        """Reload corosync.conf on all nodes of the ring. If the files differ, the announcements of expected votes can race."""
         ring = self.nodes[node].ring
         votes = {other: each for other, each in ring.votes.items() if self._in(other, ring)}
         files = {other: read(other)._replace(cluster=each.file.cluster) for other, each in votes.items()}

@@ -8,18 +8,24 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import Instance
 
 TOLD_MS = 10_000
-"""How much later a master may still process a shutdown after its user has started the VM again by hand, in ms."""
+"""For this many ms after a user has restarted a VM by hand, the master may still act on the VM's preceding shutdown."""
 
 
 @dataclass(slots=True)
 class Users:
-    """The actions of the VM owners. `vms`: all VMs. `wanted`: whether a VM should run. `doubled`: VMs of which a user started a
-    second instance.
+    """A record of what the owners of the VMs have done.
 
-    `shut_down`: VMs that a user has ever shut down, or requested to stop (`ordered_down`). `began`: where and when a user
-    started a VM by hand after the last shutdown. `let_go`: VMs that users have ever made unmanaged. `ended`: UUIDs of twins
-    that they shut down. `paused`: instances that they suspended. `asked_up`: suspended instances that an operator requested to
-    start again, with the request, which may be refused.
+    - `vms`: all VMs, by name.
+    - `wanted`: for each VM, True if it should run.
+    - `shut_down`: the VMs that were ever shut down by a user or named in a stop request.
+    - `ordered_down`: the VMs that were ever named in a stop request.
+    - `began`: the node and time of each VM's manual start since its last shutdown.
+    - `doubled`: the VMs of which a user started a second instance.
+    - `let_go`: the VMs that a user has ever made unmanaged.
+    - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
+    - `paused`: the instances that a user has suspended.
+    - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
+      the request.
     """
 
     vms: dict[VmName, Vm] = field(default_factory=dict)
@@ -35,10 +41,11 @@ class Users:
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
 
     def contradicts(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
-        """Return why the cluster must not regard a VM as shut down by its user now, or None.
+        """Return a violation if it is wrong to record this VM as shut down by its user now; otherwise None.
 
-        An operator request to stop it may be carried out late, so it always remains a valid reason. A shutdown by hand is valid
-        only until its user has started the VM again where it belongs, and the node has had time to report that.
+        An operator's stop request always justifies the record, because the request may be executed late. A manual shutdown
+        justifies the record only until the user has restarted the VM on its assigned node and that node has had time to report
+        the start.
         """
         if name not in self.shut_down:
             return f"{name} is taken to be shut down, and no user did that"
@@ -50,7 +57,11 @@ class Users:
 
 @dataclass(frozen=True, slots=True)
 class Down:
-    """A shutdown of a VM by its user. `daemon`: the daemon that was listening. `generation`: the placement's generation."""
+    """A shutdown of a VM by its user.
+
+    - `daemon`: the daemon that was connected to the hypervisor at that time.
+    - `generation`: the generation of the VM's placement at that time.
+    """
 
     at: int
     node: NodeId
@@ -60,7 +71,11 @@ class Down:
 
 @dataclass(slots=True)
 class Rest:
-    """A user suspended this instance of a VM on this node while `daemon` ran there. `sure`: the daemon must have noticed it."""
+    """A record that a user suspended a VM instance.
+
+    - `daemon`: the daemon that was running on the node at that time.
+    - `sure`: True if that daemon has certainly received the suspend event.
+    """
 
     node: NodeId
     instance: Instance

@@ -36,7 +36,7 @@ NEWS_MS = 1000
 """How long an event of a hypervisor may take until the daemon has reacted to it."""
 SLACK_MS = 100
 FEW, SELDOM = 12, 16
-"""With more than FEW nodes the whole ledger is compared only at every SELDOM-th version, because the ledger is large."""
+"""In clusters with more than FEW nodes, the ledger is large, so it is fully compared only once every SELDOM versions."""
 
 
 class VmChecker:
@@ -51,24 +51,27 @@ class VmChecker:
         self.parents: dict[Version, Version] = {}
         self.versions: dict[NodeId, tuple[object, Version]] = {}
         self.suspect: dict[Version, tuple[Append, str]] = {}
-        """Proposals that must not take effect, and why, by the version that they would create."""
+        """Invalid proposals of ledger changes, each with its violation. The key is the version that the proposal would
+        create."""
         self.top = Version()
         self.sure: dict[NodeId, int] = {}
-        """Since when each node's ledger is open and committed. Before that a node cannot know that a VM was started by hand."""
+        """For each node, the time since which its ledger has been open and committed. Without such a ledger, a node cannot
+        detect that a VM was started by hand."""
         self.vague: dict[tuple[VmName, NodeId], int] = {}
-        """The last time at which a node could not act on a VM that executes twice, because its row was not committed."""
+        """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
+        ledger row was not committed."""
         self.looked_at = -1
         self.promises = Promises(world)
         self.named: set[VmName] = set()
         """The names of VMs that any ledger has ever had."""
         self.placed: set[VmName] = set()
-        """The images of VMs that any ledger has ever had."""
+        """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
         self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
         """The daemon that last suspended each instance."""
         self.spoken: set[VmName] = set()
         """The names of VMs that any daemon has ever reported."""
         self.leased: dict[NodeId, Daemon] = {}
-        """The daemon of each node that has had a lease."""
+        """For each node, the most recent daemon process that has held a lease."""
         self.nobodys: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.starts = StartChecker(world)
@@ -105,7 +108,7 @@ class VmChecker:
                     self.found(f"{name}, started by hand on node {each.node}, still runs there beside its other copy")
 
     def _astray(self, each: Interval) -> bool:
-        """Return whether the user started a second instance, and the ledger places the VM on another node than this one."""
+        """Return whether `each` is a duplicate instance that a user started on a node on which the VM is not placed."""
         if not each.by_hand or each.vm not in self.estate.users.doubled:
             return False
         instance = identity_checkers.instance_of(self.estate, each.node, each.vm)
@@ -113,9 +116,12 @@ class VmChecker:
         return row is not None and each.node not in row.holders
 
     def _known_since(self, name: VmName, each: Interval) -> int:
-        """Return since when the cluster could know that this instance is a duplicate. If the ledger does not show that, the
-        nodes of the other instances must be able to act, too. During a panic the cluster cannot know, because it adopts no
-        VM."""
+        """Return the time since which the cluster has been able to detect that this instance is a duplicate.
+
+        If the ledger places the VM elsewhere, only the daemon on this instance's node must be working. Otherwise the daemons on
+        the nodes of all instances must be working. During a panic no VM is adopted, so duplicates of a VM without a ledger row
+        cannot be detected.
+        """
         daemon = self.world.daemons.get(each.node)
         ledger = daemon.pump.core.state.replica.ledger if daemon is not None else Ledger()
         row = ledger.placements.get(name)
@@ -144,11 +150,12 @@ class VmChecker:
         return able
 
     def _time(self, node: NodeId, instant: Instant) -> int:
-        """Return the time of the world at which a node's clock shows `instant`."""
+        """Return the simulated time at which a node's clock shows `instant`."""
         return (instant - self.world.offset[node]) * 1_000_000 // (1_000_000 + self.world.drift[node])
 
     def _only_under_a_lease(self) -> None:
-        """Without a lease a VM executes for at most grace_ms. If it cannot be suspended, the watchdog resets the node."""
+        """Check that a VM runs for at most grace_ms after its node's lease has expired. If the VM cannot be suspended, the
+        watchdog must reset the node."""
         now, timing = self.world.heap.now, self.world.options.timing
         for node, daemon in self.world.daemons.items():
             ends = daemon.pump.core.state.lease.ends
@@ -176,16 +183,18 @@ class VmChecker:
                     self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 
     def unheard_of(self, each: Interval) -> bool:
-        """Return whether this VM may run without a lease, because no node would start it elsewhere (rule 13).
+        """Return whether this VM may run without a lease, because no node would start it elsewhere (safety.md, rule 13).
 
-        The instance must have no label, and no ledger may list it. For a VM started by hand, only its node's ledger is checked.
-        In addition, no daemon has reported the VM, or the daemon of its node has never had a lease.
+        All of the following must hold:
+        - The instance has no generation label.
+        - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
+        - The VM has never been reported by a daemon, or the daemon on its node has never held a lease.
         """
         instance, daemon = self.estate.nodes[each.node].hypervisor.instances.get(each.vm), self.world.daemons.get(each.node)
         unlabelled = instance is not None and instance.generation == 0
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
         named = each.vm in (mine.placements if each.by_hand else self.named)
-        blind = each.node in self.estate.blind  # a daemon that sees no VMs has reported none
+        blind = each.node in self.estate.blind  # a daemon without a configured hypervisor reports no VMs
         untold = blind or each.vm not in self.spoken
         unknown = not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
         return unlabelled and unknown
@@ -212,7 +221,7 @@ class VmChecker:
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog under a lease that it has not")
-            case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # else the daemon has just continued
+            case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # skip a daemon that just resumed
                 for each in self.estate.executions.on(machine.id):
                     if self.unheard_of(each) or identity_checkers.strange(self.estate, machine.id, each.vm):
                         continue
@@ -234,8 +243,8 @@ class VmChecker:
         )
 
     def created(self, node: NodeId, action: StartVm) -> None:
-        """Check that the daemon creates an instance suspended, because it may run only after another check of the lease.
-        Instances that were started by hand have no label and are ignored."""
+        """Check that the daemon creates each instance in the suspended state, because the lease must be checked again before
+        the VM runs. Instances that were started by hand have no generation label and are ignored."""
         name, instance = action.vm.name, self.estate.nodes[node].hypervisor.instances.get(action.vm.name)
         runs = self.estate.executions.now.get(image_of(action.vm), {}).get(node)
         ours = instance is not None and instance.generation == action.generation
@@ -243,7 +252,8 @@ class VmChecker:
             self.found(f"{name} was created running on node {node}")
 
     def _former_holders_stopped(self, node: NodeId, name: VmName, what: str) -> None:
-        """A start needs a proof for every former holder. Check that no other node executes the VM or is about to resume it."""
+        """Before a VM starts, check that no other node runs the VM or is about to resume it. The cluster must ensure this by
+        obtaining a proof for every node that held the VM before."""
         row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
         for other, each in self.estate.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
             if other != node and not each.rogue and not self._astray(each):
@@ -259,7 +269,7 @@ class VmChecker:
         s = self.world.daemons[node].pump.core.state
         instance, ledger = self.estate.nodes[node].hypervisor.instances.get(name), s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
-        strange = name in self.estate.users.let_go or name in ledger.placements  # another VM has its name
+        strange = name in self.estate.users.let_go or name in ledger.placements  # unmanaged, or a name conflict
         if row is None and instance is not None and strange and what == ResumeVm.__name__:
             return
         if row is None or node not in row.holders:
@@ -283,15 +293,17 @@ class VmChecker:
             case Term():
                 self._opens(message)
             case OpenLedger():
-                self.top = Version()  # an operator declares that nothing newer exists; that may be wrong
+                self.top = Version()  # an operator forces the ledger open, so committed versions may be lost
             case _:
                 pass
 
     def decided(self, node: NodeId, message: Message) -> None:
-        """Check a master's proposal: an obligation ends only when it is met, and a VM is placed only where it can run.
+        """Check a ledger change that a master proposes: a VM that should run must not be dropped, and a VM must be placed only
+        on a node that can run it.
 
-        The check uses the state of this moment, but a violation is reported only if the proposal takes effect. A daemon that
-        wakes up at the end of its lease may propose changes for a ring that is gone. No node accepts them.
+        The check uses the current state, but a violation is reported only if the change takes effect. The reason is that a
+        daemon that resumes at the end of its lease may propose changes for a ring that no longer exists. Such proposals are
+        harmless, because all nodes reject them.
         """
         if not isinstance(message, Append):
             return
@@ -358,7 +370,7 @@ class VmChecker:
             self.found(f"term {opened} says that version {base} has another content than it has")
 
     def _equal_versions(self, node: NodeId, daemon: "Daemon") -> None:
-        """Equal versions mean equal content."""
+        """Check that ledgers with the same version have the same content on all nodes."""
         kept = daemon.pump.core.state.replica
         if self.versions.get(node) == (daemon, kept.version):
             return
@@ -375,27 +387,31 @@ class VmChecker:
             self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
 
     def line_of(self, version: Version) -> Iterator[Version]:
-        """Yield a version, the version that its term continues, and so on."""
+        """Yield a ledger version and its ancestors: the version on which its term is based, that version's base, and so on."""
         yield version
         while (version := replace(version, index=0)) in self.parents:
             version = self.parents[version]
             yield version
 
     def contains(self, later: Version, earlier: Version) -> bool:
-        """Return whether `later` is the version `earlier`, or was made from it."""
+        """Return whether the ledger version `later` equals `earlier` or descends from it."""
         term = replace(earlier, index=0)
         return any(each.index >= earlier.index for each in self.line_of(later) if replace(each, index=0) == term)
 
     def _disks(self, version: Version) -> list[NodeId]:
-        """Return the nodes whose disks have this version or a successor. A disk that had the version before a rollback is
-        included: its older content is not trusted, so every majority of trusted disks still has the version."""
+        """Return the nodes whose disks have this ledger version or a descendant of it.
+
+        A disk that lost the version in a rollback is included. The cluster does not trust such a disk, so every majority of
+        trusted disks still contains the version.
+        """
         kept = {node: machine.memory for node, machine in self.world.machines.items()}
         return [
             n for n, m in kept.items() if self.contains(m.version, version) or (m.was.seq and self.contains(m.was, version))
         ]
 
     def _kept(self, version: Version, node: NodeId) -> bool:
-        """Return whether the version is on the disks of nodes with a majority of all votes, as far as this node can know."""
+        """Return whether the ledger version is stored on nodes with a majority of all votes. The majority may be based on the
+        nodelist of `node`."""
         return accounts.durable(self.world, self._disks(version), node)
 
     def _on_disks(self, s: State, name: VmName) -> bool:
@@ -404,7 +420,7 @@ class VmChecker:
         return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
 
     def _stable_for_good(self, node: NodeId, s: State) -> None:
-        """A committed version is on the disks of a majority, and all versions committed later were made from it."""
+        """Check that a committed ledger version is on a majority of disks, and that all later commits descend from it."""
         upto = replication.committed(s)
         if upto < 0:
             self.sure.pop(node, None)
@@ -422,12 +438,12 @@ class VmChecker:
 
 
 def _version_of(s: State, name: VmName) -> Version:
-    """Return the version that created the VM's row, as the node knows it."""
+    """Return the ledger version in which the VM's row last changed, according to this node's replica."""
     return replace(s.replica.version, index=s.replica.changed.get(name, 0))
 
 
 def _differ(mine: Rows, other: Rows) -> str:
-    """Return the parts in which two contents differ, as a short text."""
+    """Return a short description of the differences between two ledgers."""
     parts = []
     for name in ("placed", "known", "proven", "panic"):
         one, two = getattr(mine, name), getattr(other, name)

@@ -1,4 +1,4 @@
-"""Conditions about VMs that a fault may wait for. Each returns the node concerned, or None if it does not hold."""
+"""Conditions about VMs that can trigger a fault. Each function returns the node for which its condition holds, or None."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -35,7 +35,7 @@ def _fenced(world: "World") -> NodeId | None:
 
 
 def _owing(world: "World") -> NodeId | None:
-    """Return the master if it waits for a proof."""
+    """Return the master if it is waiting for proof that a lost node runs nothing."""
     return min((n for n, s in _states(world).items() if s.role.acting and s.fencing.gone), default=None)
 
 

@@ -1,7 +1,7 @@
-"""Faults that concern VMs: of hypervisors, fence agents and the disk with the ledger, and actions of users and operators.
+"""Faults related to VMs: failures of hypervisors, fence agents and the ledger's disk, and actions of users and operators.
 
-In a world without VMs they do nothing. The VMs of random runs are named v1, v2 and so on, up to `VMS_MOST`. `its` means a VM of
-the affected node; a VM that is migrating from or to that node comes first.
+In a simulation without VMs, these faults do nothing. The VMs of random runs are named v1, v2 and so on, up to `VMS_MOST`. The
+argument `its` selects a VM of the affected node, preferably a VM that is migrating from or to that node.
 """
 
 from collections.abc import Sequence
@@ -70,7 +70,7 @@ def _crashes(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _hangs(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Actions of these kinds hang, or fail (`vm-start-fails`)."""
+    """Make the VM actions named in `words` hang (for example `vm-start`) or fail (for example `vm-start-fails`)."""
     hung = world.machines[node].hung
     hung.update(words)
 
@@ -112,7 +112,7 @@ def _agent(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _confirms(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """An operator at this node confirms all nodes without power. Operators check the power first."""
+    """An operator checks which nodes are powered off, and sends a confirmation for each of them to this node's daemon."""
     if world.estate is not None:
         for other in world.estate.nodes:
             if world.estate.harmless(other):
@@ -162,7 +162,7 @@ def _order(world: "World", node: NodeId, order: MoveOrder | StartOrder | StopOrd
 
 
 def _fills(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """An operator moves this number of VMs to this node, for example because it has returned without VMs."""
+    """An operator moves `words[0]` VMs to this node, for example because the node has rejoined without VMs."""
     estate = world.estate
     if estate is None:
         return

@@ -24,8 +24,12 @@ LATENCY_MS: dict[type[VmAction], tuple[int, int, int]] = {
 
 @dataclass(slots=True, eq=False)
 class Job:
-    """A requested action on a VM. `orphan`: the requesting daemon is gone. `begun`: the VM is busy with it. `arrives`: its
-    memory is being sent to another machine."""
+    """A requested action on a VM.
+
+    - `orphan`: True if the daemon that requested the action is gone.
+    - `begun`: True if the action is in progress.
+    - `arrives`: True if the action is a migration that is transferring the VM's memory.
+    """
 
     action: VmAction
     answer: Answer

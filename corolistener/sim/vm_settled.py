@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> str | None:
-    """Return why the VMs have not settled yet, seen from these nodes, which form one quorate view; None if they have."""
+    """Return why the VMs have not settled yet, or None if they have. `states` has the members of one quorate view."""
     first = next(iter(states.values())).replica
     for node, s in states.items():
         if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
@@ -59,10 +59,10 @@ def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bo
 
 
 def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -> bool:
-    """Return whether the only instance of a VM was started by its user on this node, and was suspended by the daemon.
+    """Return whether the only instance of a VM was started by its user on this node and then suspended by the daemon.
 
-    Returns False if the daemon ended before it could record the reason on the instance. The next daemon cannot know the reason,
-    and reports that.
+    Returns False if the daemon ended before it could record the reason for the suspend on the instance. In that case the next
+    daemon reports that the reason is unknown.
     """
     instance, began, checker = (
         estate.nodes[node].hypervisor.instances.get(name),
@@ -122,7 +122,7 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
 
 
 def _rests(world: "World", name: VmName, row: Placed) -> bool:
-    """Return whether the user suspended this instance and the pause still applies. No other instance may stay suspended."""
+    """Return whether the user suspended this VM and no start request has succeeded since. Only such a VM may stay suspended."""
     estate = world.estate
     assert estate is not None
     rest, (refused, request) = estate.users.paused.get(name), estate.users.asked_up.get(name, (None, 0))
@@ -139,7 +139,10 @@ def _granted(world: "World", request: int) -> bool:
 
 
 def undone(estate: "Estate", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
-    """Return the missing step for nodes that are permanently off: a proof, or the start of a VM that fits elsewhere."""
+    """Return which recovery step is missing for the `absent` nodes, which are permanently off; None if recovery is complete.
+
+    The step is either a proof that such a node runs nothing, or the start of one of its VMs that fits on another node.
+    """
     ledger = next(iter(states.values())).replica.ledger
     unproven = [node for node in absent if ledger.proven(node) is None and any(each.on for each in ledger.on(node))]
     if unproven:

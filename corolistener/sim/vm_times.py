@@ -1,15 +1,16 @@
-"""How long the actions of a hypervisor take, in ms: usually, at least and at most."""
+"""The durations of hypervisor actions in ms. Each triple is (typical, minimum, maximum)."""
 
 GUEST_ENDS_MS = (2000, 300, 20_000)
 """How long a guest takes to shut down."""
 SLOW_MS = (0, 200, 3000)
 SLOW_SHARE = 0.05
 PREPARE_MS = (0, 0, 2000)
-"""How long a migration takes until the target expects the VM."""
+"""The time from the start of a migration until the target is ready to receive the VM."""
 NOTICE_MS = (0, 0, 30_000)
 """How long a migration target takes to notice that the source has lost power. The source sends no notification."""
 LATE_SHARE, CAUSE_MS = 0.3, (20, 1, 2000)
-"""The share of VM ends that a list shows before the event with the cause has been read, and the delay of that event."""
+"""Sometimes an ended VM disappears from the hypervisor's list before the event with the cause arrives. LATE_SHARE is the
+probability of this case, and CAUSE_MS is the delay of the event."""
 CONNECT_MS = (10, 1, 300)
 STUMBLES_MS = (10, 1, 50)
 STARTS_MS = 40

@@ -63,16 +63,19 @@ NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 STORAGE = "shared"
 LEFT_OFF_MS = 15_000
-"""The minimum time before a person switches a machine on again. A fence agent that is switching it off has ended by then."""
+"""The minimum time before an operator switches a machine on again. It is long enough for a running fence agent to finish."""
 
 
 @dataclass(frozen=True, slots=True)
 class VmOptions:
-    """The VM options that all nodes share. `watchdog_ms` 0: no watchdogs. `agents`: every node can fence every other node.
+    """The VM options that all nodes share.
 
-    `boots_after_ms`: when a reset or fenced machine has power again; None: never. `memory_kib`: the memory of each node;
-    `memories`: overrides for single nodes. `weak`: why all watchdogs may pause with their nodes; `weak_watchdogs`: the settings
-    accept such watchdogs.
+    - `watchdog_ms`: the watchdog timeout, or 0 if the nodes have no watchdogs.
+    - `agents`: True if every node can fence every other node.
+    - `boots_after_ms`: the delay until a reset or fenced machine is powered on again, or None if it stays off.
+    - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
+    - `weak`: why the watchdogs can be paused together with their nodes, or '' if they cannot.
+    - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
     """
 
     watchdog_ms: int = 10_000
@@ -87,7 +90,7 @@ class VmOptions:
     on_shutdown: OnShutdown = OnShutdown.MIGRATE
     disallowed: Unreconciled = Unreconciled.KILL
     locks: bool = False
-    """The image is locked: a VM cannot be started while another machine has an instance of it."""
+    """True if disk images are locked, so that a VM cannot be started while another machine has an instance of that VM."""
     weak: str = ""
     weak_watchdogs: bool = False
 
@@ -193,7 +196,7 @@ class Estate:
         self.off_since[node] = self.world.heap.now
 
     def freeze(self, node: NodeId, frozen: bool) -> None:
-        """Stop the machine, or let it continue. Its VMs are assumed to execute meanwhile, because no node can know."""
+        """Freeze or unfreeze the machine. Its VMs still count as running, because other nodes cannot detect the freeze."""
         hypervisor = self.nodes[node].hypervisor
         hypervisor.frozen = frozen
         if not frozen:
@@ -270,7 +273,7 @@ class Estate:
         return max(kept, key=lambda each: each[0])[1]
 
     def shut_down(self, name: VmName, late_ms: int | None = None) -> None:
-        """A user shuts a VM down, wherever it runs. `late_ms`: how much later the node's daemon learns who did it."""
+        """A user shuts a VM down, wherever it runs. `late_ms` delays the event that reports the user as the cause."""
         for number, node in sorted(self.nodes.items()):
             instance = node.hypervisor.instances.get(name)
             if instance is not None and instance.running:
@@ -289,13 +292,14 @@ class Estate:
             self.users.downs[name] = Down(self.world.heap.now, node, self.world.daemons[node], row.generation)
 
     def measure(self, node: NodeId) -> None:
-        """The hypervisor reports the node's capacity, or, while the node is `unmeasured`, that it is unknown."""
+        """Report the node's capacity to its daemon. While the node is in `unmeasured`, report the capacity as unknown."""
         daemon, capacity = self.world.daemons.get(node), self.care_of(node).capacity
         if daemon is not None and daemon.config.care.capacity != capacity:
             self.world.configure(node, care=replace(daemon.config.care, capacity=capacity))
 
     def suspend(self, name: VmName) -> None:
-        """A user suspends a VM where it runs. The node's daemon must notice that if it may run VMs now and a moment later."""
+        """A user suspends a running VM. The checkers expect the node's daemon to detect the suspend if the daemon is allowed to
+        run VMs both now and NOTICED_MS later."""
         for node, at in sorted(self.nodes.items()):
             sure = self._watches(node)
             instance, daemon = at.hypervisor.suspend_by_hand(name), self.world.daemons.get(node)
@@ -325,7 +329,7 @@ class Estate:
         self.nodes[node].hypervisor.start(daemon.take if daemon is not None else None)
 
     def confirm(self, at: NodeId, node: NodeId, by: str = "operator") -> int:
-        """An operator confirms at a node that another node runs nothing, which is always true. Returns the request's number."""
+        """Send an operator's confirmation that `node` runs nothing to the daemon on `at`. Returns the request's number."""
         self.world.requests += 1
         self._event(at, ConfirmAsked(self.world.requests, node, by))
         return self.world.requests
@@ -335,7 +339,7 @@ class Estate:
         return not self.world.machines[node].powered
 
     def alarm(self, at: NodeId, calm: bool, reason: str = "") -> int:
-        """An operator requests a panic, or (`calm`) its end. Returns the request's number."""
+        """An operator requests a panic, or the end of the panic if `calm` is True. Returns the request's number."""
         self.world.requests += 1
         self._event(at, AlarmAsked(self.world.requests, calm, reason, "2026-01-01 00:00:00"))
         return self.world.requests
@@ -347,7 +351,8 @@ class Estate:
         return self.world.requests
 
     def order(self, at: NodeId, order: Order) -> int:
-        """An operator sends a request about VMs or nodes. A start or a stop also changes what users want."""
+        """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
+        `users.wanted`."""
         self.world.requests += 1
         match order:
             case StopOrder(name):
@@ -412,7 +417,7 @@ class Estate:
                 self.order(node, StartOrder(name))
 
     def _see_off(self, node: NodeId) -> None:
-        """Keep the node off, even if it was switched on. Operators confirm that regularly at all daemons."""
+        """Power the node off if it is on, and periodically send all daemons an operator's confirmation that the node is off."""
         self.world.power_off(node)
         if self.world.heap.now >= self.said_off.get(node, 0) + LEFT_OFF_MS:
             self.said_off[node] = self.world.heap.now

@@ -1,9 +1,14 @@
 """A virtual votequorum: how many votes each node has, how many are expected, and which rings are quorate.
 
-It behaves as the real one does (votequorum(5), exec/votequorum.c). The highest expected votes among the members apply. A change
-of the ring never lowers the quorum; only an announcement does. last_man_standing expects the present votes after its window.
-auto_tie_breaker accepts half of the votes. allow_downscale expects fewer votes after a clean leave. two_node needs one vote.
-wait_for_all needs all nodes once. A quorum device votes for one ring at most.
+The simulation follows the real votequorum (votequorum(5), exec/votequorum.c):
+- The highest value of expected votes among the members applies.
+- A ring change never lowers the quorum; only an announcement of new expected votes does.
+- With last_man_standing, the expected votes drop to the votes present after last_man_standing_window.
+- With auto_tie_breaker, exactly half of the votes is a quorum if the ring contains the lowest node id.
+- With allow_downscale, the expected votes drop after a node has left cleanly.
+- With two_node, one vote is a quorum.
+- With wait_for_all, there is no quorum until all nodes have been present once.
+- A quorum device votes for at most one ring.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,8 +28,13 @@ FLAGS = ("wait_for_all", "last_man_standing", "auto_tie_breaker", "allow_downsca
 
 @dataclass(frozen=True, slots=True)
 class QuorumOptions:
-    """The votes in a cluster's corosync.conf. `votes`: of each node; (): one each. `expected` 0: not in the file. `device` 0:
-    no quorum device. `flags`: some of FLAGS."""
+    """The quorum settings in a cluster's corosync.conf.
+
+    - `votes`: the votes of each node, or () if every node has one vote.
+    - `expected`: the value of expected_votes, or 0 if the file does not set it.
+    - `device`: the votes of the quorum device, or 0 if there is no device.
+    - `flags`: the enabled votequorum options, a subset of FLAGS.
+    """
 
     votes: tuple[int, ...] = ()
     expected: int = 0
@@ -45,7 +55,7 @@ class QuorumOptions:
         return "".join(found)
 
     def words(self) -> list[str]:
-        """Return the words for the command `nodes` of a story."""
+        """Return these settings as arguments for the story command `nodes`."""
         return [
             *[f"votes={','.join(map(str, self.votes))}"] * bool(self.votes),
             *[f"expected={self.expected}"] * bool(self.expected),
@@ -55,7 +65,7 @@ class QuorumOptions:
 
 
 def read_quorum(words: Iterable[str]) -> QuorumOptions:
-    """Read the result of `words` and ignore other words. Raises ValueError for an invalid number."""
+    """Parse arguments in the format of `QuorumOptions.words`, ignoring unrelated ones. Raises ValueError for a bad number."""
     named = dict(word.split("=", 1) for word in words if "=" in word)
     votes = tuple(int(text) for text in named["votes"].split(",")) if "votes" in named else ()
     flags = tuple(flag for flag in FLAGS if flag in words)
@@ -63,7 +73,8 @@ def read_quorum(words: Iterable[str]) -> QuorumOptions:
 
 
 class FileRead(NamedTuple):
-    """What corosync reads from its file. `expected`: the value in the file, or else the sum of all votes."""
+    """The values that corosync reads from corosync.conf. `expected` is expected_votes if set, otherwise the sum of all
+    votes."""
 
     version: int
     votes: tuple[tuple[NodeId, int], ...]
@@ -107,7 +118,11 @@ def half(votes: int) -> int:
 
 @dataclass(slots=True)
 class Counting:
-    """The votequorum of one node. `waits`: it has not seen all nodes yet. `casts`: the quorum device votes for its ring."""
+    """The votequorum state of one node.
+
+    - `waits`: True while wait_for_all blocks the quorum, because not all nodes have been present yet.
+    - `casts`: True if the quorum device votes for this node's ring.
+    """
 
     node: NodeId
     file: FileRead
@@ -150,7 +165,7 @@ def total(ring: Members) -> int:
 
 
 def joined(ring: Members, cleanly: bool) -> None:
-    """A ring of these nodes has formed. `cleanly`: all missing nodes have left cleanly."""
+    """Update the members' quorum state after a ring has formed. `cleanly` is True if all departed nodes have left cleanly."""
     highest, there = max(each.expected for each in ring.values()), total(ring)
     for each in ring.values():
         each.expected = highest
@@ -205,8 +220,11 @@ def stands_alone(ring: Members) -> bool:
 
 
 def reread(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> None:
-    """Every node reads its own file again. A node whose expected votes changed announces them to all, and the last announcement
-    wins. `crossing`: the announcements cross, so that finally all expect the same votes, but no node lowers its quorum."""
+    """Reload corosync.conf on every node of the ring.
+
+    A node whose expected votes changed announces the new value to all nodes, and the last announcement wins. If `crossing` is
+    True, the announcements race: all nodes end up with the same expected votes, but no node lowers its quorum.
+    """
     said: list[int] = []
     for node, each in ring.items():
         each.read(files[node])
@@ -221,14 +239,16 @@ def reread(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> N
 
 
 def disagree(ring: Members, files: Mapping[NodeId, FileRead]) -> bool:
-    """Return whether nodes would expect different votes, by their files or now."""
+    """Return whether the nodes disagree on the expected votes, either in their corosync.conf files or in their running
+    state."""
     return len({files[node].expected for node in ring}) > 1 or len({each.expected for each in ring.values()}) > 1
 
 
 def told(ring: Members, votes: int) -> bool:
     """Set the expected votes, as `corosync-quorumtool -e` does.
 
-    Returns False if votequorum refuses: `votes` is lower than the present votes, or so high that they are no quorum.
+    Returns False if votequorum rejects the value: `votes` is lower than the ring's total votes, or so high that the ring would
+    not be quorate.
     """
     there = total(ring)
     if votes < there or half(votes) > there:

@@ -1,6 +1,6 @@
-"""Safety rules for cases in which corosync reports a quorum to several parts of the cluster, or to a part without a majority.
+"""Safety rules for cases in which corosync reports a quorum to several partitions, or to a partition without a majority.
 
-The votes are those of the file with which the world began. The checkers compute majorities without the core.
+The votes of each node are taken from the initial corosync.conf. The checkers compute majorities independently of the core.
 """
 
 from itertools import combinations
@@ -20,10 +20,14 @@ RECOUNTED_MS = 6000
 
 
 class ClaimChecker:
-    """Checks that only a majority acts. `most`: when each node was last in an unbroken ring with more than half of all votes,
-    as far as its daemon knows. `both`: since when two nodes act as master at the same time. `had`: the ring in which each
-    node's daemon was last quorate. `stuck`: since when votequorum needs more votes than it expects, in a ring that was
-    quorate."""
+    """Checks that only nodes in a majority partition act.
+
+    - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
+    - `both`: for each pair of nodes that both act as master, the time at which the overlap began.
+    - `had`: for each node, its daemon and the ring in which that daemon was last quorate.
+    - `stuck`: for each node in a formerly quorate ring, the time since which votequorum has wrongly required more than a
+      majority of the expected votes.
+    """
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -37,7 +41,11 @@ class ClaimChecker:
         return self._small_claim(able) or self._two_masters(able) or self._lost_count()
 
     def _lost_count(self) -> str | None:
-        """If announcements of a reload have crossed, a node that had the quorum and is still there must correct the count."""
+        """Check that a daemon restores a quorum that was lost only because votequorum miscounted.
+
+        votequorum miscounts if announcements of expected votes race during a reload. The rule applies to daemons that were
+        quorate before and are still in the same ring.
+        """
         now, totem = self.world.heap.now, self.world.totem
         for node, daemon in self.world.daemons.items():
             corosync = totem.nodes.get(node)
@@ -64,8 +72,8 @@ class ClaimChecker:
     def _small_claim(self, able: dict[NodeId, State]) -> str | None:
         """Check that a node's lease is not renewed without a majority of all votes, even if corosync reports a quorum.
 
-        two_node is exempt, because it gives a quorum to one of two nodes. With two_node, an expired deadline is not a proof,
-        and both nodes wait for each other.
+        Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
+        count as proof that the peer has stopped, so each node waits for the other.
         """
         now, every = self.world.heap.now, accounts.voters(self.world)
         for node, daemon in self.world.daemons.items():
@@ -81,7 +89,7 @@ class ClaimChecker:
         return None
 
     def _two_masters(self, able: dict[NodeId, State]) -> str | None:
-        """Two nodes act as master at the same time for no longer than the lease with which the second began."""
+        """Check that two nodes act as master at the same time for at most the longer of their leases plus grace_ms."""
         now, timing = self.world.heap.now, self.world.options.timing
         acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
         pairs = set(combinations(acting, 2))

@@ -1,4 +1,4 @@
-"""Faults of votes: other expected votes, a smaller nodelist on one side, a quorum device that votes for another ring."""
+"""Quorum faults: changed expected votes, a shorter nodelist in one partition, a quorum device that votes for another ring."""
 
 from collections.abc import Sequence
 from random import Random
@@ -18,8 +18,10 @@ def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _side_shrinks(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """On this node's side, which has no majority, corosync reads a file without the other nodes. Then the old file is restored,
-    and corosync keeps what it has read until the next reload."""
+    """If this node is in a minority partition, make corosync there reload a corosync.conf that lists only that partition.
+
+    The files on disk stay as they were, but corosync keeps the shorter nodelist until the next reload.
+    """
     corosync = world.totem.nodes.get(node)
     if corosync is None or accounts.in_most(world, node, accounts.voters(world)):
         return
@@ -47,13 +49,14 @@ def _device_lost(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _device_moves(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """The device soon votes for this node's side."""
+    """Move the vote of the quorum device to this node's ring, after a short delay."""
     if node in world.totem.nodes and world.totem.arbiter.works:
         world.totem.arbiter.move(world.totem.nodes[node].ring)
 
 
 def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Start corosync with the sample file of its distribution: another cluster name, and one node with one vote is quorate."""
+    """Restart corosync with the distribution's sample corosync.conf. That file has a different cluster name and lists only this
+    node, so the node is quorate on its own."""
     world.stop_corosync(node)
     world.totem.strangers.add(node)
     if world.machines[node].powered:
@@ -70,7 +73,7 @@ def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _crossing(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """At the next reload of files that differ, the announcements of expected votes cross."""
+    """Make the nodes' announcements of expected votes race at the next reload of differing corosync.conf files."""
     world.totem.crossing = True
 
 

@@ -6,7 +6,11 @@ from corolistener.sim.heap import Heap
 
 
 class Watchdog:
-    """The watchdog of one machine. `timeout_ms` 0: there is none. `works` False: it never resets, although nodes rely on it."""
+    """The watchdog of one machine.
+
+    - `timeout_ms`: the timeout, or 0 if the machine has no watchdog.
+    - `works`: False if the watchdog is defective: it never resets the machine, although the cluster relies on the reset.
+    """
 
     def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
         self.heap, self.timeout_ms, self.bite = heap, timeout_ms, bite
@@ -20,7 +24,7 @@ class Watchdog:
         return self.fed_at is not None
 
     def open(self) -> int:
-        """Arm the watchdog for a daemon, unless a former daemon left it armed. Returns the timeout in ms, as read back."""
+        """Arm the watchdog, unless a previous daemon left it armed. Returns the device's timeout in ms."""
         if self.timeout_ms and not self.armed:
             self.armed_at = self.heap.now
             self._feed()

@@ -1,4 +1,4 @@
-"""A pump that shows the checkers each message when the core decides to send it, with the state of that moment."""
+"""An event pump that passes each outgoing message to the checkers at the moment when the core decides to send the message."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Crash(BaseException):
-    """The daemon dies in the middle of its current work."""
+    """Raised to simulate a crash of the daemon between two outputs of its core."""
 
 
 class Watched(Pump):

@@ -113,7 +113,7 @@ class Daemon:
         self.crash_after: int | None = None
         self.crashed = False
         self.asked = self.poisoned = False
-        """`asked`: the daemon was asked to leave. `poisoned`: it received a message on which the decision fails."""
+        """`asked` is True once the daemon was asked to leave. `poisoned` is True once a fault has made its core fail."""
 
     @property
     def responsive(self) -> bool:
@@ -165,7 +165,7 @@ class Daemon:
             self.do(lambda: self.pump.pass_time(self.now()))
 
     def resume(self) -> None:
-        """Continue after a stop: first the waiting calls, then the timer."""
+        """Resume the paused daemon: run the queued calls first, then handle the expired timers."""
         self.paused, self.wake_at = False, None
         while self.queue:
             self.do(self.queue.popleft())
@@ -174,7 +174,7 @@ class Daemon:
     # Ports of the engine: ring, teller, effects
 
     def count(self) -> None:
-        """Count an output of the core, so that a crash can happen between any two. All outputs but heartbeats pass here."""
+        """Count down to a planned crash. Called before each action and message (except heartbeats) of the core."""
         if self.crash_after is not None:
             self.crash_after -= 1
             if self.crash_after < 0:
@@ -253,12 +253,12 @@ class Daemon:
         return cancel
 
     def _lives_on(self, action: TicketedAction) -> bool:
-        """Return whether the service survives the kill: only if the other nodes wait for its end, as its settings promise."""
+        """Return whether a kill of the service fails. It fails only if the other nodes wait for the configured stop time."""
         return isinstance(action, KillService) and 0 < self.machine.unkillable_ms < self.pump.core.state.role.serves_ms
 
 
 class World:
-    """The nodes by id, and what can happen to them. `told` lists all notes, answers and actions: (time, node, what)."""
+    """A simulated cluster and the operations on it. `told` records all log entries, answers and actions: (time, node, item)."""
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
@@ -275,14 +275,14 @@ class World:
         self.looked, self.requests = -PULSE_MS, 0
         self.moments: list[Moment] = []
         self.sent: dict[type[Message], tuple[int, NodeId]] = {}
-        """When the newest message of each kind was sent, and by which node. No node receives it in the same ms."""
+        """The send time and sender of the newest message of each type. Delivery always takes at least 1 ms."""
         self.struck: list[tuple[int, str]] = []
         """The faults that happened: (time, description)."""
         self.witness: Callable[[NodeId, Action], None] | None = None
         """Called with every action that a core returns, before the action begins (sim/decisions)."""
         self.serving: dict[NodeId, Serving] = {}  # only nodes whose settings differ from the common ones
         self.edited = False
-        """A file was edited by hand. corosync may not have read it, and no daemon requests a reload before the next change."""
+        """True after a manual edit of corosync.conf. corosync may run with the old file until the next change reloads it."""
         self._incarnations = 0
         if options.vms is not None:
             self.take_in(options.vms)
@@ -312,8 +312,8 @@ class World:
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds.
 
-        `pulse`: the event was a heartbeat or similar, without news. After such events, and after any event in a large world,
-        the checkers run only every PULSE_MS, because one run costs time for each node. Messages and actions are always checked.
+        `pulse` is True if the event changed no state, such as a heartbeat. After such events, and always in large clusters, the
+        checkers run only every PULSE_MS, because their cost grows with cluster size. Messages and actions are always checked.
         """
         seldom = pulse or len(self.machines) > ALWAYS_LOOKED_AT
         if not seldom or self.heap.now >= self.looked + PULSE_MS:
@@ -332,7 +332,7 @@ class World:
 
     def power_on(self, node: NodeId, pull: bool = True, daemon: bool = True, corosync: bool = True) -> None:
         machine = self.machines[node]
-        if machine.powered or machine.disk.load()[0].node(node) is None:  # nothing is installed there yet
+        if machine.powered or machine.disk.load()[0].node(node) is None:  # a node not in the nodelist cannot start yet
             return
         machine.powered, machine.boot = True, machine.boot + 1
         self.offset[node] = 1_000_000 * node + 5_000 * machine.boot - self.heap.now
@@ -490,7 +490,7 @@ class World:
             self.daemons[node].take(event)
 
     def configure(self, node: NodeId, **changes: object) -> None:
-        """Read the settings and the file again, as after SIGHUP."""
+        """Make the daemon reload its settings and corosync.conf, as SIGHUP does."""
         daemon = self.daemons[node]
 
         def read() -> None:

@@ -1,5 +1,8 @@
-"""The table of `corolistener -l`. The daemon sends it as finished text, because importing a JSON parser would take the client
-longer than the whole answer."""
+"""Formats the table of `corolistener -l`.
+
+The daemon sends the table as formatted text, because importing a JSON parser would take the client longer than the request
+itself.
+"""
 
 TYPE_CHECKING = False  # `corolistener -l` may import this module, and typing is slow to import
 if TYPE_CHECKING:
@@ -15,7 +18,10 @@ WIDTHS = (10, 17, 10, 14, 10)
 
 
 def answer(status: "Frame") -> "Frame":
-    """Return the answer with the table. The table is null in a panic or without quorum, because the client must show more."""
+    """Return the answer for `corolistener -l`.
+
+    The table is null during a panic or without quorum, because the client must then print more than the table.
+    """
     return {"table": table(status["nodes"]) if status["quorate"] and not status.get("panic") else None}
 
 

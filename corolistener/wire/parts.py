@@ -1,7 +1,7 @@
-"""Parts of long ring messages: a message is compressed, cut into frames that fit into a small packet, and joined again.
+"""Splits long ring messages into parts and reassembles them. A message is compressed, and each part fits into a small packet.
 
-A part begins with magic, version and type, like every ring message. Then follow three numbers: which of the sender's long
-messages it belongs to, the index of the part, and the number of parts.
+Like every ring message, a part begins with the magic bytes, the version and the type. Three numbers follow: the sender's
+message number, the index of the part, and the total number of parts.
 """
 
 import struct
@@ -12,15 +12,15 @@ from corolistener.errors import PeerError
 from corolistener.ids import NodeId
 
 SHORT_MOST = 340
-"""Maximum size in bytes of a message that is sent whole, and of a part. With a heartbeat in the same packet, and with the
-overhead of corosync, knet and encryption, it fits a path MTU of 1000 bytes."""
+"""Maximum size in bytes of an unsplit message or of one part. This size fits a path MTU of 1000 bytes, even with a heartbeat in
+the same packet and the overhead of corosync, knet and encryption."""
 LONG_MOST = 1 << 28
 """Maximum size in bytes of a message that is joined from parts."""
 HEAD = struct.Struct(">III")
 
 
 class Part(NamedTuple):
-    """One part of a long message: number `at` of `of`, counted from 0."""
+    """One part of a long message. `at` is the zero-based index of the part, and `of` is the total number of parts."""
 
     number: int
     at: int

@@ -12,7 +12,7 @@ GROUP = "corolistener-ports"
 
 
 class Messages(msgspec.Struct, array_like=True, tag=1):
-    """Messages of the user `uid` to a port on the node `to`, or on all nodes if that is None."""
+    """Messages from the user `uid` to a port on the node `to`. If `to` is None, the messages go to all nodes."""
 
     port: int
     to: int | None
@@ -21,7 +21,10 @@ class Messages(msgspec.Struct, array_like=True, tag=1):
 
 
 class Reached(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """The sender waits at a barrier for `count` nodes and for all of `nodes`. `ticket` identifies its request."""
+    """The sender has reached a barrier, and waits until at least `count` nodes, including all of `nodes`, have reached it.
+
+    `ticket` identifies the barrier request on the sender.
+    """
 
     name: str
     ticket: int
@@ -39,9 +42,13 @@ Item = Messages | Reached | Withdrawn
 
 
 class Packet(msgspec.Struct, array_like=True):
-    """The sender's state and a list of items. `allowed`: the sender was not quarantined in the ring with the sequence number
-    `ring`. `ports`: one byte for each port that is bound on the sender. Every packet has this state, so a new member needs no
-    other exchange."""
+    """A list of items, together with the sender's state.
+
+    - `allowed`: False if the sender was quarantined in the ring with the sequence number `ring`.
+    - `ports`: the ports that are bound on the sender, one byte per port.
+
+    Every packet carries this state, so a new member needs no separate state exchange.
+    """
 
     ring: int
     allowed: bool

@@ -47,8 +47,11 @@ import msgspec
 from corolistener.errors import PeerError, RequestRefused
 
 PORT = 5406
-"""TCP port. It is next to corosync's 5405 and cannot conflict: corosync's ports are UDP (its qnetd: TCP 5403). It is below the
-range of the kernel's client ports. pcsd, pacemaker_remote, booth, dlm, libvirt and PostgreSQL do not listen on it."""
+"""The default TCP port for `config pull`.
+
+The number is next to corosync's 5405 but cannot conflict, because corosync uses UDP (and qnetd uses TCP 5403). The port is
+below the kernel's ephemeral range, and is not used by pcsd, pacemaker_remote, booth, dlm, libvirt or PostgreSQL.
+"""
 
 LENGTH_BYTES = 4
 NONCE_BYTES = 32
@@ -56,7 +59,7 @@ MAC_BYTES = 32
 TOKENS_MOST = 16
 """Maximum number of join tokens that are valid at a time."""
 TEXT_MOST = 512 * 1024
-"""Maximum size of a corosync.conf in bytes. 128 nodes with eight links need a tenth of it."""
+"""Maximum size of a corosync.conf in bytes. A file for 128 nodes with eight links each is a tenth of this size."""
 KEY_MOST = 4096
 """Maximum size of a key in bytes, as in corosync-keygen(8)."""
 KEYS_MOST = 2
@@ -86,17 +89,25 @@ Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_B
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag="corolistener pull 1"):
-    """The server's first frame. Its tag is the protocol's name and version: a client with another version stops here."""
+    """The server's first frame. The tag holds the protocol name and version, so a client of another version rejects the
+    frame."""
 
     nonce: Nonce
 
 
 class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
-    """The client's request for corosync.conf. `cluster`: the name in the client's own file, empty if it has none. `token_id`:
-    empty for the cluster's key. `settings`: the client also wants the settings file. `newcomer`: an encoded Newcomer, empty if
-    the client does not join. `events`: which events of the store the client wants, as effects/store/sharing encodes it; empty:
-    none. `leaver`: remove this node from the nodelist; 0: none. `rotation`: an encrypted Rotation, or empty. An older version
-    ignores `events`, and refuses the mac of a question with `newcomer`, `leaver` or `rotation`."""
+    """The client's request for corosync.conf.
+
+    - `cluster`: the cluster name in the client's own corosync.conf; empty if the client has no cluster name.
+    - `token_id`: the id of the join token; empty if the client authenticates with the cluster's key.
+    - `settings`: True if the client also requests the settings file.
+    - `newcomer`: an encoded Newcomer; empty unless the client is joining.
+    - `events`: a filter for the requested events, encoded by effects/store/sharing; empty if no events are requested.
+    - `leaver`: the id of a node to remove from the nodelist, or 0.
+    - `rotation`: an encrypted Rotation; empty unless keys are being rotated.
+
+    Older servers ignore `events`, and reject the mac of a question that has `newcomer`, `leaver` or `rotation`.
+    """
 
     nonce: Nonce
     cluster: Name
@@ -110,10 +121,13 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
-    """The encoded file and the encrypted keys (empty without a token). Trust the content only after `verified`.
+    """The server's answer to a Question. Trust the content only after `verified()` has checked it.
 
-    `settings`: a mac and the encrypted settings file; empty if the file is missing or was not requested. An older version
-    ignores it. `events`: events of the store, in the same format.
+    - `file`: the encoded File.
+    - `keys`: the encrypted cluster keys; empty unless the client used a join token.
+    - `settings`: a mac followed by the encrypted settings file; empty if that file is missing or was not requested. Older
+      clients ignore this field.
+    - `events`: events from the store, in the same format as `settings`.
     """
 
     file: Annotated[bytes, msgspec.Meta(max_length=FILE_MOST)]
@@ -124,16 +138,21 @@ class Answer(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
 
 
 class Refusal(msgspec.Struct, frozen=True, array_like=True, tag="refusal"):
-    """The server does not send the file. `code` is stable. `why` is for a person and may come from an attacker."""
+    """The server's rejection of a request.
+
+    `code` is a stable error code. `why` is a human-readable reason, which is not authenticated and could be forged.
+    """
 
     code: Annotated[str, msgspec.Meta(max_length=32)]
     why: Annotated[str, msgspec.Meta(max_length=200)]
 
 
 class File(msgspec.Struct, frozen=True, array_like=True):
-    """corosync.conf of `node`, with the cluster_name and config_version from the text. `clock_ms`: the node's wall clock at the
-    answer, in ms since 1970; 0 from an older version. `hears`: the nodes that its corosync hears; empty from
-    an older version."""
+    """The corosync.conf of `node`, with the cluster_name and config_version from the text.
+
+    - `clock_ms`: the node's wall clock time when it answered, in ms since 1970; 0 if the node runs an older version.
+    - `hears`: the nodes to which this node's corosync has a connected link; empty if the node runs an older version.
+    """
 
     node: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)]
     cluster: Name
@@ -144,9 +163,14 @@ class File(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Newcomer(msgspec.Struct, frozen=True, array_like=True):
-    """A machine that wants to join. `ring`: the ring addresses that it would get, one for each link. `own`: all its addresses,
-    by which its place in the nodelist is found if `node add` has prepared one. `name`: its host name. `corosync`: its version,
-    such as "3.1.7". `clock_ms`: its wall clock, in ms since 1970."""
+    """Describes a machine that asks to join the cluster.
+
+    - `ring`: the proposed ring addresses, one for each link.
+    - `own`: all addresses of the machine, used to find a nodelist entry that `node add` has prepared.
+    - `name`: the machine's host name.
+    - `corosync`: the machine's corosync version, such as "3.1.7".
+    - `clock_ms`: the machine's wall clock time, in ms since 1970.
+    """
 
     ring: Annotated[tuple[Address, ...], msgspec.Meta(min_length=1, max_length=8)]
     own: Annotated[tuple[Address, ...], msgspec.Meta(max_length=OWN_MOST)]
@@ -163,7 +187,13 @@ class Key(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Step(Enum):
-    """The steps of a key rotation, in their order: change nothing, also accept the new keys, use them, drop the old ones."""
+    """The steps of a key rotation, in order.
+
+    - CHECK changes nothing.
+    - OFFER makes a node accept the new keys as well as the old keys.
+    - SWITCH makes a node use the new keys.
+    - RETIRE removes the old keys.
+    """
 
     CHECK = "check"
     OFFER = "offer"
@@ -172,7 +202,7 @@ class Step(Enum):
 
 
 class Rotation(msgspec.Struct, frozen=True, array_like=True):
-    """A step of the rotation to `keys`."""
+    """A request to perform one step of a key rotation. `keys` are the new keys."""
 
     step: Step
     keys: Annotated[tuple[Key, ...], msgspec.Meta(min_length=1, max_length=KEYS_MOST)]
@@ -198,7 +228,7 @@ def frame(message: Frame) -> bytes:
 
 
 def length(head: bytes, most: int) -> int:
-    """Return how many bytes follow the length. Raises PeerError if there are more than `most`."""
+    """Decode a frame's length prefix and return the body size. Raises PeerError if the size is invalid or exceeds `most`."""
     size = int.from_bytes(head, "big")
     if len(head) != LENGTH_BYTES or not 0 < size <= most:
         raise PeerError(0, f"not a frame of config pull: {size} bytes announced, at most {most} expected")
@@ -211,12 +241,12 @@ def read_greeting(body: bytes) -> Greeting:
 
 
 def read_question(body: bytes) -> Question:
-    """Decode the client's frame, which is not trusted before `authentic`. Raises PeerError."""
+    """Decode the client's frame. Do not trust the result until `authentic()` has checked it. Raises PeerError."""
     return _decoded(_question, body)
 
 
 def read_reply(body: bytes) -> Answer | Refusal:
-    """Decode the server's second frame, which is not trusted before `verified`. Raises PeerError."""
+    """Decode the server's second frame. Do not trust the result until `verified()` has checked it. Raises PeerError."""
     return _decoded(_reply, body)
 
 
@@ -236,8 +266,11 @@ def question(
     leaver: int = 0,
     rotation: Rotation | None = None,
 ) -> Question:
-    """Return a request for the file, with a new nonce. The server first adds `newcomer` to the nodelist, removes the node
-    `leaver`, or does a step of a `rotation`."""
+    """Return a request for corosync.conf, with a new nonce.
+
+    Optional arguments ask the server to act before answering: add `newcomer` to the nodelist, remove the node `leaver`, or
+    perform the key rotation step `rotation`.
+    """
     nonce, who = secrets.token_bytes(NONCE_BYTES), msgspec.msgpack.encode(newcomer) if newcomer is not None else b""
     asked = Question(nonce, cluster, token_id, b"", settings, who, events, leaver)
     if rotation is not None:
@@ -252,13 +285,13 @@ def authentic(question: Question, secret: bytes, greeting: Greeting) -> bool:
 
 
 def rotation_in(question: Question, secret: bytes, greeting: Greeting) -> Rotation | None:
-    """Return the step of a rotation in an authentic question, None if it has no step. Raises PeerError."""
+    """Decrypt and return the key rotation step of an authenticated question, or None if absent. Raises PeerError."""
     plain = _crossed(secret, greeting, question, question.rotation, "rotation")
     return _decoded(_rotation, plain) if plain else None
 
 
 def newcomer_in(question: Question) -> Newcomer | None:
-    """Return the machine that wants to be added, None if the client does not want that. Raises PeerError."""
+    """Return the description of the joining machine, or None if the question is not a join request. Raises PeerError."""
     return _decoded(_newcomer, question.newcomer) if question.newcomer else None
 
 
@@ -271,9 +304,10 @@ def answer(
     settings: bytes = b"",
     events: bytes = b"",
 ) -> Answer:
-    """Return an answer with the file, the keys if the question came with a token, and settings and events if it asked for them.
+    """Build the answer to `question`.
 
-    Takes 10 ms or more for a large answer: call it in a thread.
+    The answer always contains `file`. `keys` are included only if the client used a join token, and `settings` and `events`
+    only if requested. Call this function in a thread, because a large answer takes 10 ms or more.
     """
     body = msgspec.msgpack.encode(file)
     wrapped = _crossed(secret, greeting, question, msgspec.msgpack.encode(keys)) if question.token_id else b""
@@ -305,7 +339,7 @@ def settings_in(answer: Answer, secret: bytes, greeting: Greeting, question: Que
 
 
 def events_in(answer: Answer, secret: bytes, greeting: Greeting, question: Question) -> bytes:
-    """Return the events that came with an answer, as `settings_in` returns the settings."""
+    """Decrypt and return the events in an answer; empty if the answer has no events. Raises PeerError if the mac is wrong."""
     return _unsealed(secret, greeting, question, answer.events, "events")
 
 

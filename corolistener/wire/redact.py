@@ -1,8 +1,9 @@
-"""Removes secrets from texts that people copy, mail and attach to reports: journals, and output made from them.
+"""Removes secrets from texts that people copy, mail and attach to reports: journals, and output made from journals.
 
-A VM definition can hold console passwords, and its checksum is stored next to it. A reader who knows the rest could try
-passwords until the checksum matches. So every byte of a definition, or of a part of one, is removed. corosync.conf stays,
-because its key is in another file. Lengths stay, because decisions depend on them: a journal without secrets replays the same.
+A VM definition can contain console passwords, and is stored with its checksum. If only the password were masked, an attacker
+could try passwords until the checksum matches. So definitions and their fragments are masked completely. corosync.conf is not
+masked, because corosync's key is in a separate file. Masking preserves lengths, because the core's decisions depend on them. So
+a redacted journal replays exactly like the original.
 """
 
 import base64
@@ -10,7 +11,7 @@ import re
 from typing import Any
 
 CONF = re.compile(rb"^\s*(?:#[^\n]*\n\s*)*(?:totem|nodelist|quorum|logging|system|resources|uidgid|nozzle)\b[^<]*\{")
-"""Matches the beginning of a corosync.conf, and of nothing else that the core carries."""
+"""Matches the beginning of a corosync.conf. No other data in the core matches this pattern."""
 PLAIN = re.compile(rb"[^<>]*")
 SECRET = re.compile(
     r"""(?ix) (?<![a-z])
@@ -34,7 +35,7 @@ def text(value: str) -> str:
 
 
 def content(value: bytes) -> bytes:
-    """Return the bytes of a file: unchanged for a corosync.conf, else a star for each byte."""
+    """Redact the content of a file: return a corosync.conf unchanged, and replace every byte of any other file with `*`."""
     return value if CONF.match(value) and PLAIN.fullmatch(value) else b"*" * len(value)
 
 
@@ -55,7 +56,8 @@ def packed(data: Any) -> Any:
 
 
 def _starred(found: re.Match[str]) -> str:
-    """Replace the secret; its keyword and quotes stay. `token: 1000` stays too: it is one of corosync's durations."""
+    """Mask the matched secret, but keep the keyword and quotes. `token: 1000` is not masked, because it is a corosync
+    timeout."""
     secret = next(group for group in found.groups()[1:] if group is not None)
     if NUMBER.fullmatch(secret) and "token" in found[1].lower():
         return found[0]

@@ -82,7 +82,7 @@ _ORDER = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
 
 
 def _packed(value: object) -> bytes:
-    """Encode as msgpack. Text that is not valid Unicode (bytes of a file or a program) gets `?` in place of the wrong bytes."""
+    """Encode as msgpack. Invalid Unicode in strings, which can come from files or program output, is replaced with `?`."""
     try:
         return _STRICT.encode(value)
     except UnicodeEncodeError:
@@ -146,8 +146,11 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
 
 
 def _shared(inventory: reports.Inventory) -> reports.Inventory:
-    """Return the inventory with interned reports, to save memory. If one instance changes, its node sends all reports again,
-    and the journal keeps hundreds of inventories."""
+    """Return the inventory with its reports interned, to save memory.
+
+    Most reports are duplicates: a node resends all its reports whenever one instance changes, and the journal keeps hundreds of
+    inventories.
+    """
     return replace(inventory, instances=tuple(map(_known, inventory.instances)))
 
 

@@ -79,7 +79,7 @@ def present(rows: Rows) -> Iterator[Row]:
 
 
 def absent(rows: Rows) -> Iterator[tuple[str, str]]:
-    """Yield (kind, key) of the rows that a change removes, before it adds others."""
+    """Yield (kind, key) for each row that a ledger change removes. Removals are applied before the change's new rows."""
     for name in rows.forgotten:
         yield "placed", name
     for node in rows.dismissed:
@@ -95,7 +95,7 @@ def absent(rows: Rows) -> Iterator[tuple[str, str]]:
 
 
 def whole(found: Iterable[Row]) -> tuple[Version, Rows]:
-    """Return the version and the content of the ledger that consists of these rows, in any order."""
+    """Assemble a ledger from rows, which may be in any order, and return the ledger's version and content."""
     version, panic, owner = Version(), None, Owner("")
     placed, known, proven, maintenance = list[Placed](), list[Known](), list[Proven](), list[Maintenance]()
     extras = list[Extra]()

@@ -90,7 +90,7 @@ def unpack(data: Any) -> Any:
 
 
 def dump_line(value: Any, secrets: bool = True) -> str:
-    """Return one line of JSON. `secrets` False: wire.redact removes the secrets."""
+    """Encode a value as one line of JSON. If `secrets` is False, secrets are masked by wire.redact."""
     data = pack(value)
     return json.dumps(data if secrets else redact.packed(data), separators=(",", ":"))
 

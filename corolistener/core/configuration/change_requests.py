@@ -79,9 +79,14 @@ def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
 
 
 def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
-    """Refuse an operator's file, or a rollback, that would lose quorum at the reload: everything would stop until the change is
-    undone. A rollback does that if it brings back a removed node that is off. Refuse a file that omits a node that may run VMs:
-    a new machine with the same node id would be mistaken for that node."""
+    """Check the corosync.conf prepared for an operator's change or a rollback. Return a failed outcome if it is unsafe.
+
+    The file is rejected in these cases:
+    - The members would lose quorum at the reload, so everything would stop until the change is undone. A rollback can cause
+      that by restoring a removed node that is switched off.
+    - An operator's file changes more than one vote at once.
+    - The file omits a node that may still run VMs. A new machine with the same node id would be mistaken for that node.
+    """
     request, cluster, ledger = s.transaction.request, outcome.cluster, s.replica.ledger
     if ticket != s.transaction.ticket or request is None or cluster is None:
         return outcome
@@ -110,7 +115,7 @@ def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
 
 
 def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
-    """Return why the members would have no quorum with this file; '' if they would."""
+    """Return why the members would lose quorum with this file; '' if they would keep quorum."""
     here, votes = _least_majority(s, cluster, s.in_force.nodes)
     return "" if 2 * here > votes else f"{here} of {votes} votes would be here then, and that is no quorum"
 
@@ -124,10 +129,10 @@ def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ..
 
 
 def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
-    """Return (votes of the members, all votes) for the list of nodes in which the members have the smallest margin of votes.
-    Return (1, 1) if one vote of two is enough.
+    """Return (votes of the members, all votes) for the nodelist in which the members have the smallest margin of votes.
 
-    The lists are those of `cluster` and `more`. Nodes that the ledger knows count as well, listed or not (core/model/quorum).
+    The nodelist of `cluster` and the nodelists in `more` are compared. Nodes that are recorded in the ledger count too, even if
+    they are not listed (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough.
     """
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))

@@ -1,5 +1,7 @@
-"""The corosync.conf in force, and changes of it that are offered, on probation or withdrawn. Delivered messages change them, so
-they are equal on all members of a view."""
+"""The corosync.conf in force, and the changes to it that are offered, on probation or withdrawn.
+
+This state is updated by delivered messages, so it is equal on all members of a view.
+"""
 
 from dataclasses import dataclass, field
 
@@ -11,11 +13,13 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(frozen=True, slots=True)
 class Probation:
-    """An administrator's configuration change. It is rolled back if a node or the quorum is lost before `until`. `added`: the
-    nodes that it added. Their loss causes no rollback, because they start and restart corosync then.
+    """An administrator's configuration change, which is rolled back if a node or the quorum is lost before `until`.
 
-    `only_adds`: the change only added nodes. A rollback then does not restore quorum, because the added nodes count until they
-    are proven off. But their start can restore quorum, so the change stays when the quorum is lost."""
+    - `added`: the nodes that the change added. Losing such a node causes no rollback, because a new node is expected to start
+      and restart corosync at this time.
+    - `only_adds`: True if the change only added nodes. Such a change is kept when quorum is lost. A rollback would not restore
+      quorum, because the added nodes' votes count until the nodes are proven off. Starting the added nodes can restore quorum.
+    """
 
     config: ConfigId
     base: ConfigId
@@ -36,8 +40,11 @@ class Rollback:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawnFile:
-    """A withdrawn configuration file. Until `until`, nodes that have it are assumed to be removing it. `tries`: the number of
-    attempts to remove it on this node."""
+    """A withdrawn configuration file.
+
+    - `until`: before this time, a node that still has the file is assumed to be removing it.
+    - `tries`: the number of attempts to remove the file on this node.
+    """
 
     config: ConfigId
     base: ConfigId
@@ -55,7 +62,11 @@ class InForce:
 
 @dataclass(slots=True)
 class Changes:
-    """Changes of corosync.conf. `offer`: the change that members are storing. `requests`: open requests made at this node."""
+    """The state of changes to corosync.conf.
+
+    - `offer`: the change that the members are currently storing.
+    - `requests`: the unanswered change requests that were made at this node.
+    """
 
     offer: Offer | None = None
     requests: OpenRequests = field(default_factory=lambda: OpenRequests("config log"))
@@ -71,5 +82,5 @@ class Changes:
     """The last rollback. It is only shown to operators, and is lost when the daemon ends."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
-        """Return whether this file was withdrawn. It must not come back from a node that could not remove it from its disk."""
+        """Return whether this file was withdrawn. The cluster must not adopt it from a node that failed to remove it."""
         return self.withdrawn is not None and self.withdrawn.config == config

@@ -51,7 +51,10 @@ def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
 
 
 def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
-    """Roll back an operator's newest change: it may have cost the quorum. Without a master, every node does this alone."""
+    """Roll back an operator's most recent change, because the change may have caused the loss of quorum.
+
+    There is no master without quorum, so each node rolls back its own file.
+    """
     changes = (s.changes.rollback, s.changes.probation, _in_reload(s, now))
     recent = [each for each in changes if each is not None and now < each.until and not each.only_adds]
     if fact.had and recent:
@@ -63,7 +66,10 @@ def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
 
 
 def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
-    """Return an operator's change that is stored here but not committed. The reload itself may have cost the quorum."""
+    """Return the operator's change that is stored on this node but not committed yet, or None.
+
+    Such a change can need a rollback too: corosync reloads the file before the commit, and the reload can break quorum.
+    """
     offer, mine = s.changes.offer, s.transaction
     until = Instant(now + s.config.timing.rollback_ms)
     if (
@@ -79,8 +85,10 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
 
 
 def configured(s: ConfigurationScope, cluster: Cluster) -> None:
-    """Record this node's file after a change from outside. An administrator edited it, or `config pull` fetched it: the master
-    decides whether it is newer."""
+    """Record that this node's corosync.conf was changed outside the daemon, by an administrator or by `config pull`.
+
+    The master decides later whether the changed file is newer than the file in force.
+    """
     if not s.local_file.found(cluster):
         return
     s.out.note(NoteCode.FOREIGN_VERSION, version=cluster.id.version, agreed=s.in_force.file.version)
@@ -102,7 +110,8 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
     until = Instant(now + s.config.timing.rollback_ms)
     s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
     s.changes.rollback = None
-    s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)  # members first report which version their corosync runs with
+    # Give the members time to report which version their corosync has loaded.
+    s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
     if message.asked_by == s.me:
         cluster = replace(s.local_file.cluster, nodes=message.nodes)
         fields = (("version", str(message.config.version)), *change_requests.margin(s, cluster))
@@ -110,7 +119,10 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
 
 
 def _forget_failed_rollback(s: ConfigurationScope) -> None:
-    """Forget a rollback that did not happen if another change replaces the file. Otherwise it would be shown as done."""
+    """Clear the record of a rollback that never ran, if a different change now replaces the file.
+
+    Otherwise the status would show the rollback as done, just because the file has changed.
+    """
     last, offer = s.changes.last_rollback, s.changes.offer
     if last is None or last.config != s.in_force.file or offer is None:
         return
@@ -119,7 +131,10 @@ def _forget_failed_rollback(s: ConfigurationScope) -> None:
 
 
 def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
-    """Withdraw an offer. The file is invalid for a while: a node that is still removing it must not bring it back."""
+    """Handle the withdrawal of an offer.
+
+    The offered file is ignored for a while, so that the cluster does not adopt it from a node that is still removing it.
+    """
     s.transaction.ended(message.config)
     s.changes.offer = None
     s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.rewrite_ms))
@@ -202,7 +217,7 @@ def _begin(s: ConfigurationScope, request: Request) -> None:
 
 
 def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
-    """Start a change that the cluster itself needs: a rollback, one file for all, or the priority swap after a takeover."""
+    """Start a change that no operator requested: a rollback, a repair of differing files, or a takeover's priority swap."""
     file, agreed = s.local_file.file, s.in_force.file
     if s.changes.withdrawn is not None and now < s.changes.withdrawn.until:
         files = {node: agreed if s.changes.is_withdrawn(each) else each for node, each in files.items()}
@@ -228,7 +243,7 @@ def _swap_priorities(s: ConfigurationScope) -> None:
     if s.elected.first == s.me:
         return  # the first election after a start is not a takeover: nodes with a higher priority are only late
     if s.duties.service_fails:
-        return  # a node that returns may be able to run the service
+        return  # keep the priorities, so that a returning node can become master and try the service
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:

@@ -1,8 +1,11 @@
-"""This node's corosync.conf: the present file, the target file, and how the node gets it. Every member runs this code.
+"""This node's corosync.conf: the current file, the target file, and how to fetch the target. Every member runs this code.
 
-Behaviour, "corosync.conf": members request the text over the ring, store it and acknowledge. Versions only rise, except when an
-offer that never came into force is withdrawn. If corosync runs with a higher version than the file has, the file gets a version
-above that: corosync refuses a version that is lower than one it has seen."""
+Members request the text over the ring, store it, and acknowledge it (Behaviour, "corosync.conf"). Versions only rise, except
+when an offer is withdrawn before it comes into force.
+
+corosync rejects a file whose version is lower than a version it has already loaded. So if corosync runs with a higher version
+than the file on disk, the file's version is raised above the running version.
+"""
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -40,8 +43,10 @@ def meaning(
 ) -> Meaning:
     """Return the next step for the master's own `file`. tests/tables/files.txt shows all cases.
 
-    `files`: the files of all members. `withdrawn`: a file that must not come back. `failed`: this node could not store a newer
-    file."""
+    - `files`: the files of all members.
+    - `withdrawn`: a withdrawn file, which must not be offered again.
+    - `failed`: True if this node could not store a newer file.
+    """
     newest = max(files, default=in_force)
     if file.version > in_force.version:
         return Meaning.NEXT if file != withdrawn and (file.version == newest.version or failed) else Meaning.OUTDATED
@@ -56,12 +61,17 @@ def meaning(
 
 @dataclass(slots=True)
 class LocalFile:
-    """This node's corosync.conf. `file` is the id of the file on disk, `cluster` its parsed content, `target` the file that
-    should be there.
+    """This node's corosync.conf.
 
-    `running`: the version that corosync runs with; 0 if unknown. `told`: the last report to the other members. `writing`: the
-    file that is being written. `serving`: the file whose text this node is sending. `alone`: the action that prepares a change
-    without a master. `reload_alone`: corosync must reload after that change.
+    - `file`: the id of the file on disk.
+    - `cluster`: the parsed content of that file.
+    - `target`: the file that should replace the file on disk.
+    - `running`: the version that corosync has loaded; 0 if unknown.
+    - `told`: the last report about the file that was sent to the other members.
+    - `writing`: the file that is being written.
+    - `serving`: the file whose text this node is sending to other members.
+    - `alone`: the ticket of the action that prepares a local change, made without a master.
+    - `reload_alone`: True if corosync must reload after that local change.
     """
 
     me: NodeId
@@ -96,7 +106,7 @@ class LocalFile:
         self.running = version
 
     def announced(self) -> None:
-        """Record that a Hello tells the other members about this node's file."""
+        """Record that this node's file has been reported to the other members in a Hello."""
         self.told = Stored(self.file, self.running)
 
     def tell(self) -> Stored | None:
@@ -108,8 +118,10 @@ class LocalFile:
         return now
 
     def found(self, cluster: Cluster) -> bool:
-        """Record a file that was changed from outside. Return True if it is new. If a write is in flight, the file may be
-        replaced, so the outcome of the write decides."""
+        """Record a corosync.conf that was changed outside the daemon. Return True if it becomes this node's new file.
+
+        A write in flight may overwrite the changed file. In that case, return False and use the file only if the write fails.
+        """
         self.seen = cluster if self.busy else None
         if self.busy or cluster.id == self.file:
             return False
@@ -134,7 +146,7 @@ class LocalFile:
         return [self.ask_at] * asks + [self.bump_at] * stale
 
     def wanted(self, message: Wanted, out: Out) -> None:
-        """Send the text to a member that requests it. One text in flight answers all requests until its delivery."""
+        """Send the text to a member that requests it. While the text is in flight, further requests need no second copy."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
             self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
             out.do(ReadConfig(self.serve, self.file))
@@ -151,7 +163,10 @@ class LocalFile:
         out.do(InstallConfig(self.install, config, text))
 
     def withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
-        """Restore the file from before an offer, even if the offer is still being written: the lane keeps the order."""
+        """Restore the file that this node had before the withdrawn offer.
+
+        This is safe even while the offered file is still being written, because the lane runs both actions in order.
+        """
         if self.withdraw is None and (self.file == config or self.writing == config):
             self._take_back(config, base, out)
 
@@ -160,7 +175,7 @@ class LocalFile:
         out.do(WithdrawConfig(self.withdraw, config, base))
 
     def roll_back_alone(self, base: ConfigId, members: tuple[NodeId, ...], out: Out) -> None:
-        """Undo an administrator's change that cost the quorum. Without a master, every node writes the same bytes itself."""
+        """Undo an administrator's change after a loss of quorum. Without a master, each node writes the same file itself."""
         out.note(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
         self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
@@ -185,7 +200,7 @@ class LocalFile:
             config, self.install, self.writing = self.writing, None, None
             self._installed(outcome, done, now, timing, out)
             if outcome.result is Result.TIMED_OUT and self.withdraw is None and config is not None:
-                # The file may still reach the disk. After a withdrawal the content of the disk is known again.
+                # The write timed out but may still complete. Undo the write, so that the content on disk is certain again.
                 self._take_back(config, self.file, out)
         elif ticket == self.withdraw:
             self.withdraw = None

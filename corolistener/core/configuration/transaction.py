@@ -50,7 +50,10 @@ class Stage(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """The reason for a change, and the node whose operator requested it. `asked_by` 0: the cluster itself needs the change."""
+    """A requested change of corosync.conf, with its cause.
+
+    `asked_by` is the node at which an operator requested the change, or 0 if the cluster started the change itself.
+    """
 
     cause: Cause
     change: Change | None
@@ -84,7 +87,8 @@ class Transaction:
     """The members when the offer was made. The master waits for their answers."""
     refusals: dict[NodeId, str] = field(default_factory=dict)
     refused: bool = False
-    """A member's corosync would not start with the file. An operator's change is then withdrawn, even if a majority has it."""
+    """True if a member reported that its corosync would not start with the offered file. An operator's change is then
+    withdrawn, even if a majority has stored the file."""
     deadline: Instant = Instant(0)
     reloads: int = 0
     failures: int = 0

@@ -1,4 +1,4 @@
-"""Fence agents: when one is used on a lost node, and when its success counts as a proof."""
+"""Decides when a fence agent is run against a lost node, and when the agent's success counts as a proof."""
 
 from corolistener.core.fencing import proofs, start_grace
 from corolistener.core.fencing.evidence import Attempt
@@ -17,7 +17,7 @@ WHY_MOST = 300
 
 
 def proceed(s: FencingScope, now: Instant) -> None:
-    """Cancel the agents of nodes that are back. On the master, use agents on lost nodes, except in a panic."""
+    """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic."""
     spare_returned(s)
     if not s.role.acting:
         s.fencing.stop_waiting()
@@ -55,14 +55,17 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 
 def _proves(s: FencingScope, node: NodeId) -> bool:
-    """Return whether there is evidence about this node that the settings accept: then no agent is needed."""
+    """Return whether evidence of an accepted kind already shows that `node` runs nothing. If so, no fence agent is needed."""
     seen, boot = s.fencing.evidence.get(node), s.replica.ledger.known[node].boot
     return seen is not None and seen.boot == boot and seen.kind in proofs.accepted(s, node)
 
 
 def spare_returned(s: FencingScope) -> None:
-    """Cancel fence agents that work on a node that is back. Their proof is no longer needed, and the node would have to boot
-    again. A node that boots faster than its agent works would otherwise be switched off again and again."""
+    """Cancel the fencing of nodes that have returned.
+
+    The proof is no longer needed, and fencing would force another boot. Without the cancellation, a node that boots before its
+    fence agent finishes would be switched off repeatedly.
+    """
     for node, attempt in sorted(s.fencing.attempts.items()):
         if attempt.ticket is not None and not attempt.spared and presence.here(s, node):
             attempt.spared = True
@@ -71,7 +74,7 @@ def spare_returned(s: FencingScope) -> None:
 
 
 def _judge(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> None:
-    """Accept the success of a fence agent when corosync has lost the node too. If corosync does not lose it in time, retry."""
+    """Accept a fence agent's success once the node has left the ring. If the node does not leave in time, fence it again."""
     assert attempt.done_at is not None
     if node not in s.group.ring_nodes:
         s.fencing.evidence[node] = Proven(node, attempt.boot, ProofKind.AGENT, f"agent at node {s.me}")
@@ -124,6 +127,6 @@ def last_words(s: FencingScope, node: NodeId) -> str:
 
 
 def in_flight(s: FencingScope, node: NodeId) -> bool:
-    """Return whether a fence agent of this node works on `node`. Until it has ended, `node` must not be readmitted."""
+    """Return whether this node is running a fence agent against `node`. `node` must not be readmitted until the agent ends."""
     attempt = s.fencing.attempts.get(node)
     return attempt is not None and attempt.ticket is not None

@@ -1,7 +1,8 @@
 """Eviction: the master ends corosync on a quarantined member that cannot destroy its outdated instances.
 
-A member must not be fenced, so the VMs that are placed on it would wait for a readmission that cannot come. Once the node is
-lost, a fence agent, its watchdog or an operator can prove that it runs nothing (safety.md, "The argument", 6)."""
+Such a member cannot be readmitted, and it must not be fenced while it is a member. So the VMs that are placed on it would wait
+forever. After the eviction the node counts as lost, and a fence agent, its watchdog or an operator can prove that it runs
+nothing (safety.md, "The argument", 6)."""
 
 from corolistener.core.fencing import agents
 from corolistener.core.fencing.scope import FencingScope
@@ -22,7 +23,8 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
 
 
 def may_be_ended(s: FencingScope, node: NodeId) -> bool:
-    """Return whether the others have quorum without `node`, and no fence agent or operator (maintenance) works on it.
+    """Return whether `node` may be evicted. The other members must have quorum without it. The master, a node in maintenance
+    and a node that is being fenced are never evicted, and no node is evicted in a panic.
 
     In a cluster of two nodes, only the node with the lower id may remove the other, as in cman (docs/cman.md).
     """
@@ -41,7 +43,8 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def end(s: FencingScope, now: Instant) -> None:
-    """Evict a member that had enough time to clean up. Evict only one at a time, because the ring changes after that."""
+    """Evict a quarantined member that still has outdated instances after `reconcile_ms`. Only one member is evicted at a time,
+    because each eviction changes the ring."""
     if not s.role.acting or s.config.care.disallowed is Unreconciled.HOLD:
         s.fencing.unreconciled.clear()
         return
@@ -59,5 +62,5 @@ def end(s: FencingScope, now: Instant) -> None:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return when each member with outdated instances has had enough time to clean up."""
+    """Return the cleanup deadline of each member that has outdated instances."""
     return [Instant(since + s.config.timing.reconcile_ms) for since in s.fencing.unreconciled.values()]

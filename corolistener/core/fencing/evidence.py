@@ -11,8 +11,12 @@ from corolistener.ids import Instant, NodeId, Ticket
 
 @dataclass(slots=True)
 class Attempt:
-    """A fence agent that works on one boot of a node, or waits for a retry. `done_at`: when it reported that the node is off.
-    `spared`: it was told to stop. `why`: how the last attempt failed, '' if no attempt has failed."""
+    """The state of fencing one boot of a node: the fence agent is running, has succeeded, or waits for a retry.
+
+    - `done_at`: when the agent reported that the node is off.
+    - `spared`: True if the agent was cancelled because the node returned.
+    - `why`: why the last attempt failed; '' if no attempt has failed.
+    """
 
     boot: str
     ticket: Ticket | None = None
@@ -25,8 +29,12 @@ class Attempt:
 
 @dataclass(slots=True)
 class Awaited:
-    """A node that no member has seen since the cluster started. `since`: when this node began to wait for it. `until`: no fence
-    agent is used on the node before this time. `alive`: it showed signs of life at the last check."""
+    """The wait for a node that no member has seen since the cluster started.
+
+    - `since`: when the wait began.
+    - `until`: the earliest time at which the awaited node may be fenced.
+    - `alive`: True if the awaited node showed signs of life at the last check.
+    """
 
     since: Instant
     until: Instant
@@ -35,11 +43,17 @@ class Awaited:
 
 @dataclass(slots=True)
 class Fencing:
-    """This node's knowledge about lost nodes. `gone`: since when each node is unreachable. `alive`: nodes whose daemon was
-    present when they were lost. `spared`: nodes that may be restarting corosync, and until when no agent is used on them.
-    `evidence`: observations that may become a proof. `attempts`: the fence agents that this node uses. `met`: nodes that a
-    member has seen since the cluster started. `awaited`: nodes that no member has seen (core/fencing/start_grace). `linked`:
-    nodes that a knet link reaches."""
+    """The data that this node keeps about lost nodes.
+
+    - `gone`: when each node became unreachable.
+    - `alive`: the nodes whose daemon was running when the node was lost.
+    - `spared`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
+    - `evidence`: observations that may become a proof.
+    - `attempts`: this node's fencing attempts, by lost node.
+    - `met`: the nodes that a member has seen since the cluster started.
+    - `awaited`: the nodes that no member has seen yet (core/fencing/start_grace).
+    - `linked`: the nodes to which a knet link is connected.
+    """
 
     gone: dict[NodeId, Instant] = field(default_factory=dict)
     alive: set[NodeId] = field(default_factory=set)
@@ -50,7 +64,7 @@ class Fencing:
     awaited: dict[NodeId, Awaited] = field(default_factory=dict)
     linked: frozenset[NodeId] = frozenset()
     requested: set[NodeId] = field(default_factory=set)
-    """Lost nodes whose fence agents an operator wants to use."""
+    """The lost nodes that an operator has asked to fence."""
     unreconciled: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
 
@@ -60,7 +74,7 @@ class Fencing:
         return bool(self.gone or self.evidence)
 
     def request(self, node: NodeId) -> None:
-        """Use the fence agent of this lost node, because an operator requests it."""
+        """Record an operator's request to fence this lost node."""
         self.requested.add(node)
 
     def stop_waiting(self) -> None:
@@ -81,7 +95,8 @@ class Fencing:
         self.awaited.pop(node, None)
 
     def blind(self) -> None:
-        """Restart all deadlines: this node was outside the view and does not know which nodes came and went meanwhile."""
+        """Discard all deadlines and evidence about lost nodes, so that the timeouts start again. This node was outside the
+        view, and lost nodes may have returned unnoticed in that time."""
         self.gone.clear()
         self.alive.clear()
         self.spared.clear()
@@ -90,7 +105,7 @@ class Fencing:
 
 
 def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
-    """Return how many ms after its loss a node has suspended everything or was reset; None if this kind proves neither."""
+    """Return the time (ms) from a node's loss until it has suspended all VMs or was reset; None if `kind` has no timeout."""
     return KINDS[kind].deadline_ms(known, timing)
 
 

@@ -1,7 +1,7 @@
 """The kinds of proof that a lost node runs nothing. Each is a class; KINDS lists them. Rules: safety.md, "The argument", 5.
 
 A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also put the
-observation into `Fencing.evidence`. An older member stores a proof of an unknown kind and believes it (decisions/0018)."""
+observation into `Fencing.evidence`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
 
 from corolistener.core.model.config import Care, ProofKind, Timing
 from corolistener.core.model.rows import Known
@@ -12,9 +12,11 @@ class Proof:
 
     kind: ProofKind
     needs_clock = False
-    """The lost node measures the time itself. That proves nothing if the node's clock can stop (safety.md, rule 19)."""
+    """True if the proof relies on a timer on the lost node. It is invalid if that node's clock can stop (safety.md, rule
+    19)."""
     needs_daemon = False
-    """The lost node's daemon suspends the VMs. It must have been alive at the loss, and no VM may arrive there afterwards."""
+    """True if the proof relies on the lost node's daemon to suspend the VMs. Such a proof requires that the daemon was running
+    when the node was lost, and that no VM is moving to the node."""
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
         """Return how many ms after the loss of a node this proof is valid without an observation; None if never. The lost node
@@ -33,7 +35,7 @@ class ByFarewell(Proof):
 
 
 class ByAgent(Proof):
-    """A fence agent has switched the node off, and corosync has lost it (core/fencing/agents)."""
+    """A fence agent has switched the node off, and the node has left the ring (core/fencing/agents)."""
 
     kind = ProofKind.AGENT
 
@@ -60,7 +62,7 @@ class BySuspension(Proof):
 
 class ByOperator(Proof):
     """An operator confirms that the node is off. Operators may confirm the wrong machine, or confirm too early. So the proof is
-    valid only when a node with a working daemon would have released everything by itself."""
+    valid only after the time that a node with a working daemon needs to release everything by itself."""
 
     kind = ProofKind.OPERATOR
 
@@ -73,8 +75,11 @@ KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), ByS
 
 
 def accepted(care: Care, weak: str, incoming: bool = False) -> tuple[ProofKind, ...]:
-    """Return the configured kinds of proof that are valid for a node. `weak`: why the node's clock can stop, or ''. `incoming`:
-    a VM is moving to the node."""
+    """Return the configured kinds of proof that are valid for a node.
+
+    - `weak`: why the node's clock can stop, or ''.
+    - `incoming`: True if a VM is moving to the node.
+    """
     stops = bool(weak) and not care.weak_watchdogs
     listed = (KINDS[kind] for kind in care.proofs)
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))

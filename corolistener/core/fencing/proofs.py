@@ -17,7 +17,8 @@ REMIND_MS = 60_000
 
 
 def out_of_sight(s: FencingScope) -> tuple[NodeId, ...]:
-    """Return the absent nodes that may have VMs, even VMs that are shut down: an operator may want to start one elsewhere."""
+    """Return the absent nodes that have VMs in the ledger. VMs that are shut down count too, because an operator may want to
+    start them on another node."""
     return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.here(s, node)))
 
 
@@ -29,7 +30,7 @@ def owed(s: FencingScope) -> tuple[NodeId, ...]:
 
 
 def count_absence(s: FencingScope, now: Instant) -> None:
-    """Record since when each absent node with VMs is unreachable. Only a member of the primary view can know that."""
+    """Record when each absent node with VMs became unreachable. Only a member of the primary view can determine that."""
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
             s.fencing.returned(node)
@@ -60,7 +61,7 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
 
 
 def announced(s: FencingScope, node: NodeId) -> Known:
-    """Return a node's announcement. If the ledger does not know the node, assume this node's times and no boot id."""
+    """Return the announcement of `node`. If it is not in the ledger, use the local timeouts and an empty boot id."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
 
 
@@ -73,7 +74,7 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
 
 
 def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
-    """Log every minute that VMs wait for a proof, because nothing starts them without one."""
+    """Log once a minute that a lost node's VMs wait for a proof. They cannot be restarted until the proof exists."""
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.tell(f"owed-{node}", NoteCode.OWED, node=node, vms=vms, minutes=minute)
@@ -91,12 +92,12 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
 
 
 def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
-    """Restart all deadlines: from now on nodes may come and go without the knowledge of this node."""
+    """Reset the timeouts of all lost nodes: without a lease, this node might not notice that a lost node returns."""
     s.fencing.blind()
 
 
 def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
-    """Restart all deadlines if this node was not in the former view, because it does not know what happened there."""
+    """Reset the timeouts of all lost nodes if this node missed the previous view, in which they may have been members."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
     s.fencing.met = fact.formed.met

@@ -1,10 +1,10 @@
-"""Start of a cluster: fence agents wait for nodes that no member has seen yet, because a slow boot is no failure.
+"""Start of a cluster: fence agents wait for nodes that no member has seen yet, because a slow boot is not a failure.
 
-`Fencing.met` contains the nodes that some member has seen since the cluster started. A start means that all daemons begin with
-no memory of each other. Every Hello names the nodes that its sender has met, so a restarted daemon learns them from the others.
-A node is *awaited* if it has VMs in the ledger and was not met. No fence agent is used on it before `start_grace_ms` have
-passed with quorum. Signs of life (its corosync is in the ring, or a knet link to it is connected) restart the wait. The wait
-lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is fenced in the end.
+`Fencing.met` contains the nodes that some member has seen since the cluster started. The cluster starts when all daemons begin
+without any state about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set from the
+other members. A node is *awaited* if it has VMs in the ledger and is not in `met`. No fence agent is used on it before
+`start_grace_ms` have passed with quorum. Signs of life (its corosync is in the ring, or a knet link to it is connected) restart
+the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is fenced in the end.
 
 Only fence agents wait. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
 Rule: safety.md, "Rules that attacks on the running system added", 16."""
@@ -40,7 +40,7 @@ def _alive(s: FencingScope, node: NodeId) -> bool:
 
 
 def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """Return whether fence agents may be used on this node: a member has seen it, or the wait is over. Log the wait if not."""
+    """Return whether `node` may be fenced: a member has seen it, or its grace period has expired. Otherwise log the wait."""
     if left_ms(s, node, now) == 0:
         s.out.told.pop(f"awaited-{node}", None)
         return True

@@ -1,8 +1,9 @@
 """The definition store keeps the texts from which hypervisors start VMs, on every member's disk before they are needed.
 
 The ledger identifies a definition by its SHA-256. A node that finds a new definition stores it, sends it to all members, and
-reports the VM with it only after the text was delivered. Every node writes the text to disk before the ledger's row
-(`replication._write`), so a node with the row also has the text. A node that was away asks the present members."""
+includes the definition in its VM report only after the text was delivered. Every node writes the text to disk before the
+ledger's row (`replication._write`), so a node with the row also has the text. A node that was away requests the missing texts
+from the present members."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -21,8 +22,9 @@ ASK_AGAIN_MS = 2000
 ASK_MOST = 32
 """Maximum number of definitions in one request. Each is answered by its own message."""
 WORK_MOST = 8
-"""Maximum number of texts being read or in flight. Only one action at a time writes new texts.
-Reads and writes share a lane with the ledger: a start with many VMs, or many nodes that send at once, would overflow it."""
+"""Maximum number of texts being read or in flight. Only one action at a time writes new texts. The limits protect the lane that
+definitions share with the ledger. Without them, the lane would overflow when a node starts with many VMs, or when many nodes
+send definitions at once."""
 WRITE_MOST = 64
 """Maximum number of new texts that one action writes."""
 
@@ -34,11 +36,16 @@ def key_of(text: Definition) -> Key:
 
 @dataclass(slots=True)
 class DefinitionStore:
-    """This node's definition store. `have`: on the disk. `spread`: delivered in the group, or on the disk since an earlier run.
+    """Tracks which VM definitions this node has stored, and which it must still write or send.
 
-    `unwritten`: waiting for the disk; this node's own texts are sent after that. `untold`: must be sent to all. `writing` and
-    `reading`: operations in progress, by ticket. `failed`: must be written again, and when. `alone`: must each be written by a
-    separate action, because one of them may be the text that cannot be written.
+    - `have`: the definitions on the disk.
+    - `spread`: the definitions that were delivered to the group, or that were already on the disk when the daemon started.
+    - `unwritten`: the definitions that are queued for writing. This node sends its own definitions only after writing them.
+    - `untold`: the definitions that must be sent to all members.
+    - `writing`, `reading`: the writes and reads in progress, by ticket.
+    - `failed`: the definitions whose write failed, each with the time of the retry.
+    - `alone`: the definitions of a failed write. They are retried one by one, because a single text may have caused the
+      failure.
     """
 
     have: set[Key] = field(default_factory=set)
@@ -51,14 +58,14 @@ class DefinitionStore:
     failed: dict[Key, tuple[Definition, Instant]] = field(default_factory=dict)
     alone: set[Key] = field(default_factory=set)
     refused: dict[VmName, str] = field(default_factory=dict)
-    """Why a VM's definition cannot be stored. A VM of this node can then not be started on another node."""
+    """Why each VM's definition cannot be stored. If such a VM is on this node, no other node can start it."""
     missing: set[Key] = field(default_factory=set)
     """Definitions that rows of the ledger name and that this node does not have."""
     ask_at: Instant = Instant(0)
     asked: int = 0
 
     def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
-        """Return True if a write has succeeded and none of its texts must be sent."""
+        """Return True if `ticket` is a successful write of definitions that this node does not need to send."""
         written = self.writing.get(ticket)
         return written is not None and outcome.result is Result.DONE and self.untold.isdisjoint(written)
 
@@ -102,7 +109,7 @@ class DefinitionStore:
             self._work(out)
 
     def absent(self, keys: Iterable[Key]) -> set[Key]:
-        """Return those definitions that are neither on the disk nor waiting for it."""
+        """Return the definitions in `keys` that are not on the disk, not being written, and not queued for writing."""
         there = (self.have, self.unwritten, self.failed, *self.writing.values())
         return {key for key in keys if not any(key in some for some in there)}
 
@@ -152,7 +159,7 @@ class DefinitionStore:
         return False
 
     def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
-        """Handle a failed write. If it had several texts, retry each text separately at once, because one may be the cause."""
+        """Handle a failed write. A batch is retried at once, text by text, because a single text may be the cause."""
         self.alone.update(map(key_of, texts))
         if len(texts) > 1:
             self.unwritten.update({key_of(each): each for each in texts})
@@ -176,7 +183,7 @@ class DefinitionStore:
     def ask(self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out) -> None:
         """Ask one member for the missing definitions: alternately the VM's own node and one of the other members.
 
-        `wanted`: the missing definitions that rows still name, each with its VM's node.
+        `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
         """
         self.missing = set(wanted)
         others = [node for node in present if node != me]

@@ -15,9 +15,9 @@ def report_of(s: LedgerScope, name: VmName, node: NodeId) -> Report | None:
 
 
 def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:
-    """Return True if the member knew the VM's current row when it sent its last report.
+    """Return True if the member had already applied the VM's current ledger row when it sent its last report.
 
-    The index alone does not prove this: reports from an earlier term, or from a Hello, are older than all rows of this term.
+    Comparing indexes is not enough: a report from an earlier term, or from a Hello, is older than all rows of this term.
     """
     peer, here = s.group.peers.get(node), s.replica.version
     if peer is None or not s.replica.open:
@@ -27,7 +27,8 @@ def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:
 
 
 def complete(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the member reports all its instances. A member without a hypervisor and without rows has no instances."""
+    """Return True if the member's inventory lists all its instances. A member with no hypervisor and no VMs in the ledger has
+    no instances, so its inventory counts as complete."""
     peer = s.group.peers[node]
     return peer.inventory.complete or not (peer.hypervisor or s.replica.ledger.at.get(node))
 
@@ -39,7 +40,7 @@ def incoming(s: LedgerScope, node: NodeId) -> bool:
 
 
 def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
-    """Return True if the member reports no instance of the VM, and will create none while this row is in force."""
+    """Return True if the member reports no instance of the VM, and will not create an instance while this row is in force."""
     peer, name = s.group.peers.get(node), row.vm.name
     if peer is None or node not in s.group.present or peer.disallowed or not peer.inventory.complete:
         return False

@@ -10,24 +10,30 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 @dataclass(slots=True)
 class Replica:
-    """This node's replica of the ledger. `open`: changes delivered in this view apply to it.
-    `changed`: the index in this term at which each VM's row last changed. `acks`: the version that each member reported as
-    stored on its disk. `stored`: the version on this node's disk. `committed`: see `replication.committed`."""
+    """This node's replica of the ledger.
+
+    - `open`: True if a term is open in this view, so that delivered changes are applied.
+    - `changed`: for each VM, the index in this term at which its row last changed.
+    - `acks`: the version that each member has reported as stored on its disk.
+    - `stored`: the version on this node's disk.
+    - `committed`: the committed index in this term (see `replication.committed`).
+    """
 
     ledger: Ledger = field(default_factory=Ledger)
     version: Version = Version()
     open: bool = False
     committed: int = -1
     sure: frozenset[NodeId] = frozenset()
-    """The nodes in the ledger when it was last fully committed, or when this node loaded it from the disk or a new term."""
+    """The nodes that the ledger listed when it was last fully committed, loaded from the disk, or opened in a new term."""
     changed: dict[VmName, int] = field(default_factory=dict)
     acks: dict[NodeId, Version] = field(default_factory=dict)
     opening: Epoch | None = None
     """The view in which this node's `Term` is in flight."""
     proposing: bool = False
-    """This node's change is in flight."""
+    """True while a ledger change that this node sent (`Append`) is in flight."""
     concerned: int = 0
-    """A counter that increases with each new term, and when the row of a VM that is or belongs on this node changes."""
+    """A counter that increases with each new term, and with each change to the row of a local VM: a VM that has an instance on
+    this node or is placed on it."""
     unshelved: set[VmName] = field(default_factory=set)
     """VMs whose rows have changed since this node last checked whether it has their definitions."""
     stored: Version = Version()
@@ -43,7 +49,7 @@ class Replica:
     texts_first: bool = False
     """The unwritten rows wait, because definitions that they name must be written first."""
     new_texts: set[tuple[VmName, str]] = field(default_factory=set)
-    """Definitions that changes of the master named for the first time, and that this node may not have received."""
+    """Definitions that the master's ledger changes refer to for the first time. This node may not have their texts yet."""
     texts_until: Instant | None = None
     """The time until which the unwritten rows wait for `new_texts`."""
     blank: bool = False
@@ -66,7 +72,7 @@ class Replica:
         self.changed.clear()
 
     def take(self, rows: Rows, whole: bool = False) -> None:
-        """Apply rows to the ledger and queue them for the disk. `whole`: they replace the whole ledger."""
+        """Apply rows to the ledger and queue them for the disk. If `whole` is True, the rows replace the whole ledger."""
         if whole:
             self.ledger = Ledger()
             self.nothing_unwritten()
@@ -85,9 +91,15 @@ class Replica:
 
 
 def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bool] = lambda row, node: False) -> str:
-    """Return why this change is not allowed, or ''. `released`: the member reports no instance and will create none. A VM may
-    move to another node only with a higher generation. Each node that may have the VM's memory and loses the VM must be proven
-    off, or must have `released` it. While a VM stays frozen, only a proof is accepted, except in a panic."""
+    """Return why the ledger change `rows` is not allowed; '' if it is allowed. The rules are:
+
+    - A VM may be relocated to another node only with a higher generation.
+    - If the change takes a VM from a node that could hold its memory, that node must be proven off or must have released the
+      VM.
+    - If the VM stays frozen, a release is not enough and a proof is required, except in a panic.
+
+    `released(row, node)` returns True if the node reports no instance of the VM and will not create an instance.
+    """
     after = Ledger(known=dict(ledger.known), proofs=dict(ledger.proofs))
     after.take(Rows(known=rows.known, proven=rows.proven, voided=rows.voided))
     for each in rows.placed:

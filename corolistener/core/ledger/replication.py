@@ -1,9 +1,10 @@
 """Replicates the ledger: opens terms, applies changes, writes them to disk, and computes the committed index.
 
-Open: the member with the newest version opens a term (`Term`), and all members continue from that version. Change: only the
-master changes the ledger. Its message names the version that it changes, so a stale message has no effect. Committed: on the
-disks of members with a majority of all votes (core/model/quorum), as their heartbeats in this ring report. Every later majority
-includes one of these members, and the newest version wins."""
+- The member with the newest version opens a term (`Term`), and all members continue from that version.
+- Only the master changes the ledger. Each change names the version that it applies to, so a stale change has no effect.
+- A change is committed when members with a majority of all votes (core/model/quorum) have it on disk, as reported by their
+  heartbeats in this ring. It cannot be lost: every later majority includes one of these members, and the newest version
+  wins."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -21,11 +22,12 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 NOTHING = Version()
 TEXTS_MS = 3000
-"""How long a ledger write waits for new definitions (ms). A request for them takes milliseconds, and is retried after 2 s."""
+"""How long a ledger write waits for missing new definitions (ms). A request for definitions normally takes milliseconds and is
+retried after 2 s, so this timeout allows one retry."""
 
 
 def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
-    """Load the replica from the disk. This node has no other copy."""
+    """Initialize the replica with the ledger that was read from the disk, which is this node's only copy at startup."""
     s.replica.ledger.take(event.rows)
     s.replica.sure = frozenset(s.replica.ledger.known)
     s.replica.unshelved.update(s.replica.ledger.placements)
@@ -49,8 +51,8 @@ def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
-    """Return True if every committed change is on the disk of one of these nodes, because the others have no majority.
-    Half of the votes is enough if their number is even."""
+    """Return True if the nodes outside `nodes` are not a majority. Every committed change is then on the disk of at least one
+    node in `nodes`. If the total number of votes is even, exactly half of the votes is enough."""
     device = max(s.quorum.device, s.quorum.offered)
     others = s.quorum.expected - device - sum(s.quorum.votes.get(node, 0) for node in nodes)
     return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
@@ -84,7 +86,7 @@ def ring_left(s: LedgerScope, fact: RingLeft, now: Instant) -> None:
 
 
 def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
-    """Close the replica. On the same ring, the new view may have another master."""
+    """Close the replica, because the new view can have a different master even if the ring is unchanged."""
     s.replica.close()
 
 
@@ -192,8 +194,11 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
 
 
 def propose(s: LedgerScope, rows: Rows) -> None:
-    """Send the master's next change; only one is in flight at a time. The first change marks the ledger as owned. That change
-    follows a committed term, so every later majority knows that term and its owner."""
+    """Send the master's next ledger change. Only one change is in flight at a time.
+
+    The first change also marks the ledger as owned. This is safe because changes are sent only in a committed term: every later
+    majority includes a node that has stored that term and the ledger's owner.
+    """
     s.replica.proposing = True
     if not s.replica.ledger.owned:
         rows = replace(rows, cluster=s.replica.ledger.cluster, owned=True)
@@ -201,7 +206,10 @@ def propose(s: LedgerScope, rows: Rows) -> None:
 
 
 def may_propose(s: LedgerScope) -> bool:
-    """Return True if the term's opening is committed: then every later majority knows this term and opens a higher one."""
+    """Return True if this node is the acting master and may send a ledger change now.
+
+    The opening of the term must be committed first, so that every later majority finds this term and opens a higher term.
+    """
     return s.role.acting and s.group.settled and not s.replica.proposing and committed(s) >= 0
 
 
@@ -213,7 +221,7 @@ def keep(s: LedgerScope, now: Instant) -> None:
 
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
-    """Send definitions to the members, and request those that rows name and this node does not have."""
+    """Send VM definitions to the members, and request the missing definitions that ledger rows refer to."""
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:
         return
@@ -265,10 +273,10 @@ def _write(s: LedgerScope, now: Instant) -> None:
 
 
 def _texts_come(s: LedgerScope, now: Instant) -> bool:
-    """Return whether to wait for definitions that rows name for the first time.
+    """Return whether the ledger write must wait for VM definitions that rows refer to for the first time.
 
-    A member that has just joined did not receive them. If it acknowledged such a row at once, the row could be committed while
-    only the VM's own node has the definition. If that node was then lost, no node could start the VM.
+    A member that has just joined has not received these definitions. If the member acknowledged such a row at once, the row
+    could be committed while only the VM's own node has the definition. If that node was then lost, no node could start the VM.
     """
     replica = s.replica
     replica.new_texts = s.definitions.absent(replica.new_texts)
@@ -290,7 +298,7 @@ def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
     (_, version), replica.writing = replica.writing, None
     if outcome.result is Result.DONE:
         replica.stored, replica.failures = version, 0
-        s.lease.beat_now(now)  # the others wait for this acknowledgement
+        s.lease.beat_now(now)  # the heartbeat acknowledges the write, and the other members wait for it
         return True
     replica.failures += 1
     replica.nothing_unwritten()

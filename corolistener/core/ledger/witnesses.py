@@ -1,27 +1,27 @@
 """When a term is opened, this module decides which members count as witnesses of committed changes.
 
-A committed change is on the disks of a majority. So every majority of disks has it, if no disk loses data or returns to an
-older state. If a node's disk did so, the node is *doubted*. There are two ways to detect this:
+A committed change is on the disks of a majority. So every majority includes a disk with that change, unless a disk loses data
+or is rolled back to an older state. A node with such a disk is *doubted*. There are two ways to detect this:
 
 - The node reports it: the marks in its file do not match (effects/ledger_sqlite), so the file was restored or copied.
-- Another member remembers that the node announced a newer version than it has now. Each node stores the versions that the
-  others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
+- Another member has recorded that the node once announced a newer version than the node has now. Each node stores the versions
+  that the others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
 
 From its first term on, a ledger names its owner (`Ledger.cluster`). A machine from another cluster with the same name, ids and
-addresses has an intact file, maybe with a higher version. Members whose ledger has another owner than the most common one are
-strangers, and doubted. If no owner is the most common, all are strangers. An operator request does not make them witnesses.
+addresses has an intact file, maybe with a higher version. A member whose ledger's owner differs from the most common owner is a
+*stranger*, and is doubted. If no owner is the most common, all are strangers. An operator request does not make them witnesses.
 
-A node is new if it has no ledger and the newest ledger does not know it. It never stored anything, so it is a witness.
-Otherwise no cluster could grow from one node to two. (Not covered: a node was reinstalled with an empty disk after its first
-view, while every other member of that view is away.)
+A node is new if it has no ledger and the newest ledger does not list it. A new node never stored anything and cannot have lost
+data, so it counts as a witness. Otherwise no cluster could grow from one node to two. (Not covered: a node was reinstalled with
+an empty disk after its first view, while every other member of that view is away.)
 
-Witnesses with half of an even number of votes are enough: the other half is no majority, so every committed change is on a
+Witnesses with half of an even number of votes are enough: the other half is not a majority, so every committed change is on a
 witness's disk. So two nodes can open the ledger if one has lost its disk, or was lost before it wrote the first term. The
-present members must still be a majority, but the others may have no ledger.
+present members must still be a majority, but only the witnesses among them need a ledger.
 
-A doubted node counts as a node without a ledger, until it has received the whole ledger. If the other members are no majority,
-the ledger stays closed, and the log reports this. If no newer ledger exists, an operator can open it with the
-present data (`corolistener recover --ledger`)."""
+A doubted node counts as a node without a ledger, until it has received the whole ledger. If the other members are not a
+majority, the ledger stays closed, and the reason is logged. If no newer ledger exists, an operator can open it with the present
+data (`corolistener recover --ledger`)."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection
@@ -48,8 +48,12 @@ def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
 
 
 def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
-    """Log the doubted members of a new view. A doubted node remembers its doubt until it has received the whole ledger. A
-    member whose ledger has another owner does not remember the doubt, because it applies only among these members."""
+    """Log the members of a new view whose ledger is doubted, which means that it does not count as a witness.
+
+    If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. The reason is not
+    kept if this node's ledger has a different owner than most members' ledgers, because that depends on which members are
+    present.
+    """
     aliens = _strangers(s)
     for node in s.group.present:
         why = s.group.peers[node].doubt
@@ -69,15 +73,15 @@ def versions(s: LedgerScope) -> dict[NodeId, Version]:
 
 
 def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
-    """Return why these members must not open the ledger; '' if they may.
-    `enough` tests for a majority of all votes, `told` for a node in common with every majority."""
+    """Return why these members must not open the ledger; '' if they may. `enough` tests whether nodes have a majority of all
+    votes. `told` tests whether nodes overlap with every majority."""
     found, aliens = versions(s), _strangers(s)
     if aliens and max(found.values()) == NOTHING:
         return f"the ledgers of {_names(aliens)} are of several clusters: move the files of the wrong ones away, and restart"
     if s.replica.trusted:
         return ""
     doubtful = [node for node in s.group.present if s.group.peers[node].doubt]
-    fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger, and none should have one
+    fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
     if not doubtful and _begun_only(s):
         return ""
     witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _new(s, node)]
@@ -89,7 +93,7 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
 
 def _begun_only(s: LedgerScope) -> bool:
     """Return True if all nodes are present and no ledger has ever had a change, only a first term that did not reach all nodes.
-    No other node can know more, so a node without a ledger is a witness too."""
+    In that case no newer data can exist elsewhere, so a node without a ledger also counts as a witness."""
     present, peers = set(s.group.present), s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
     all_here = listed <= present and all(whole.nodes <= present for whole in s.quorum.wholes)
@@ -102,7 +106,7 @@ def _strangers(s: LedgerScope) -> dict[NodeId, str]:
 
 
 def _new(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the member was never in a view with this ledger: the ledger's `known` rows list all such nodes."""
+    """Return True if the member is new to this ledger. `Ledger.known` lists every node that was in a view with the ledger."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
 
 

@@ -18,7 +18,11 @@ WHY_MOST = 200
 
 
 def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
-    """Record a probe. A problem in a process's first probe applies at once: a restart must not make a node eligible."""
+    """Record the result of a probe.
+
+    A problem in the first probe of a process takes effect at once, without the usual delay. Otherwise a daemon restart would
+    make a faulty node eligible as master for a while.
+    """
     ability, why = s.ability, "; ".join(event.problems)[:WHY_MOST]
     if not ability.looked and why:
         ability.unable = why

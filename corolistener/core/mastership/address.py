@@ -42,7 +42,7 @@ def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]
 
 
 def configured(s: MastershipScope, old: CloudAddress | None) -> None:
-    """Drop the former cloud IP if the settings have another one now."""
+    """Drop the old cloud IP if the configured cloud IP has changed."""
     if old is not None and old != s.config.cloud and s.duties.address.had is not False:
         s.out.do(DropAddress(s.out.ticket(), old, Reason.CONFIGURED))
         s.duties.address.ticket, s.duties.address.had = None, False

@@ -1,8 +1,11 @@
-"""Relocation by the manager (`[service] relocate`): the master reports the VMs of nodes that are proven off to a hook, and
-plans nothing.
+"""Relocation by the manager (`[service] relocate`).
 
-The manager only chooses nodes. It starts each VM with an operator's request, which the master checks like any other.
-The hook's outcome changes nothing: it is called again, by any master, as long as the ledger has such VMs (decisions/0037)."""
+With this setting, the master does not plan relocations. Instead it calls a hook with the VMs of nodes that are proven off. The
+manager only chooses the new nodes. It starts each VM through an operator request, which the master checks as usual.
+
+The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
+(decisions/0037).
+"""
 
 from corolistener.core.ledger import replication
 from corolistener.core.mastership.scope import MastershipScope
@@ -44,7 +47,7 @@ def _owed(s: MastershipScope) -> list[Placed]:
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record how the hook ended. Returns True, because only one call is in flight."""
+    """Record how the hook ended. Always return True: only one call is in flight at a time, so the ticket cannot be stale."""
     s.delegation.ticket = None
     s.delegation.calls += 1
     pause_ms = s.config.timing.pause_ms(s.delegation.calls)

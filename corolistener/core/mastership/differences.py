@@ -1,9 +1,10 @@
 """Finds differences between members in the settings that other members rely on.
 
-Rule: safety.md, "Rules that attacks on the running system added", 2.
+Each node reports these settings in its Hello. A difference affects no decision. It is logged and shown in the status, because
+an operator would otherwise easily miss it while troubleshooting.
 
-Each node reports these settings in its Hello. A difference changes no decision. It is logged and shown, because an operator who
-searches for a fault at night would not find it otherwise."""
+Rule: safety.md, "Rules that attacks on the running system added", 2.
+"""
 
 from dataclasses import dataclass
 
@@ -17,8 +18,10 @@ DEFAULT = "default"
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A setting that differs between this node (`here`) and `node` (`there`). `setting`: `table.key`, or `version` for the
-    version of the program."""
+    """A setting whose value differs between this node (`here`) and `node` (`there`).
+
+    `setting` is the name of the setting in the form `table.key`, or `version` if the program versions differ.
+    """
 
     node: NodeId
     setting: str
@@ -30,7 +33,10 @@ class Difference:
 
 
 def differences(s: MastershipScope) -> tuple[Difference, ...]:
-    """Return the differences to all members, by node and setting. A member that reports no settings is older and is skipped."""
+    """Return the settings in which other members differ from this node, ordered by node and setting.
+
+    A member that reports no settings runs an older version of the program, and is skipped.
+    """
     here = dict(s.config.relied_on)
     found = []
     for node in s.group.present:

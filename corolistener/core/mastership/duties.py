@@ -31,9 +31,13 @@ class DutyName(Enum):
 
 @dataclass(slots=True)
 class Duty:
-    """One duty of a master. `had` None: unknown, for example while an action is in flight or after it failed. `found`: a former
-    process of this boot left it held, and one more action must verify it. `undone`: another program disturbed it during an
-    action. `hard`: the newest action kills the service instead of stopping it cleanly."""
+    """One duty of a master.
+
+    - `had`: whether this node holds the duty; None if unknown, for example during an action or after a failed action.
+    - `found`: True if a previous daemon process of this boot left the duty held, and an action must still verify that.
+    - `undone`: True if another program changed the duty's state while an action was in flight.
+    - `hard`: True if the latest action kills the service instead of stopping it cleanly.
+    """
 
     name: DutyName
     had: bool | None = False
@@ -118,7 +122,10 @@ class Duty:
 
 @dataclass(slots=True)
 class Duties:
-    """All duties of a master. `appeared`: the devices on which other programs put the cloud IP, how often, and when last."""
+    """All duties of a master.
+
+    `appeared` maps each device on which other programs put the cloud IP to the number of occurrences and the time of the last.
+    """
 
     address: Duty = field(default_factory=lambda: Duty(DutyName.ADDRESS))
     database: Duty = field(default_factory=lambda: Duty(DutyName.DATABASE))
@@ -128,9 +135,10 @@ class Duties:
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
 
     def adopt(self, found: Found, out: Out) -> None:
-        """Adopt the duties that a former process of this boot left held. They stay until a view decides which node holds them.
+        """Adopt the duties that a previous daemon process of this boot left held. Keep them until it is clear who is master.
 
-        If the service lock is held, the database was taken. If the service does not run then, it may be starting.
+        The service lock is taken after the database and before the service. So a held lock implies that the database was taken.
+        If the lock is held but the service is not running, the service may be starting, and its state counts as unknown.
         """
         self.database.had = Lock.SERVICE in found.locks
         self.address.had = self.address.found = found.address
@@ -146,7 +154,7 @@ class Duties:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)
 
     def visible(self) -> tuple[Duty, ...]:
-        """Return the duties that users notice. A database is not among them: once taken into use, it is never given back."""
+        """Return the duties that are visible to users. The database is left out, because it has no release step of its own."""
         return (self.address, self.service_lock, self.service, self.relocated_lock)
 
     @property
@@ -159,17 +167,20 @@ class Duties:
 
     @property
     def nothing_serves(self) -> bool:
-        """True if nothing is held that prevents another node from being master. A lock file on a read-only file system cannot
-        be removed, but it affects only this node. Its removal is retried, and no other node waits for it."""
+        """True if this node holds no duty that prevents another node from being master.
+
+        A lock file whose removal has failed, for example on a read-only file system, is ignored because it affects only this
+        node. The removal is retried, but other nodes do not wait for it.
+        """
         locks = (self.service_lock, self.relocated_lock)
         stuck = [lock for lock in locks if not lock.toward and lock.failures]
         return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible())
 
     def taken(self, addressed: bool) -> bool:
-        """Return whether each duty is held, or was tried and is being retried. Then the steps that follow may start.
+        """Return whether the master has taken its duties as far as it can, so that its other work may start.
 
-        After the address, each duty waits for the one before it. So a service that cannot start must not delay work that does
-        not need it: changes of corosync.conf, and the readmission of nodes.
+        A duty that failed and is being retried counts as taken, and so do the later duties that wait for it. Otherwise a
+        service that cannot start would block unrelated work: changes of corosync.conf, and the readmission of nodes.
         """
         if addressed and not self.address.attempted:
             return False
@@ -182,8 +193,10 @@ class Duties:
 def wanted(duties: Duties, acting: bool, cleared: bool, planned: bool, addressed: bool) -> dict[DutyName, bool]:
     """Return which duties are wanted now.
 
-    `acting`: this node is master and may act. `cleared`: no former master can still run the service. `planned`: this node gives
-    up mastership in an orderly way and stops the service first. `addressed`: a cloud IP is configured.
+    - `acting`: True if this node is master and may act.
+    - `cleared`: True if no former master can still run the service.
+    - `planned`: True if this node hands over mastership in an orderly way, and so stops the service first.
+    - `addressed`: True if a cloud IP is configured.
     """
     if not acting:
         serving = duties.service.had is not False or duties.service.ticket is not None

@@ -57,9 +57,11 @@ def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple
 def has_replica(
     candidates: Iterable[Candidate], agreed: ConfigId, database: bool, returning: Iterable[NodeEntry | None] = ()
 ) -> bool:
-    """Return whether a node with a database replica could be master: then nodes without a replica are not eligible. A node that
-    is unable now counts too, because another master would start without the data. So does a node that restarts its daemon
-    (`returning`)."""
+    """Return whether a node with a database replica could be master. If so, nodes without a replica are not eligible.
+
+    A node with a replica counts even if it currently cannot take the master's duties, or if its daemon is restarting
+    (`returning`). Otherwise a node without the data would become master.
+    """
     replicas = [each for each in candidates if database and each.entry is not None and each.entry.replication]
     awaited = database and any(entry is not None and entry.replication for entry in returning)
     return awaited or any(set(obstacles(each, agreed, False)) <= {Ineligible.UNABLE} for each in replicas)
@@ -68,11 +70,12 @@ def has_replica(
 def elect(
     candidates: Iterable[Candidate], agreed: ConfigId, database: bool = False, returning: Iterable[NodeEntry | None] = ()
 ) -> NodeId | None:
-    """Return the master among `candidates`, or None if none is eligible. `returning`: nodes whose daemons are being restarted.
+    """Return the master among `candidates`, or None if no candidate is eligible.
 
-    If no member is able to hold the master's duties, the member with the best rank becomes master anyway. If none of them has
-    the agreed file, the newest file is accepted: otherwise a file edited by hand could leave the cluster without a master to
-    repair it.
+    `returning` lists the nodes whose daemons are restarting. There are two fallbacks:
+    - If no member is able to take the master's duties, the member with the best rank becomes master anyway.
+    - If no otherwise eligible member has the agreed corosync.conf, the members with the newest file are eligible. Without this
+      rule, a manual edit could leave the cluster with no master to repair the file.
     """
     candidates = tuple(candidates)
     replicated = has_replica(candidates, agreed, database, returning)

@@ -25,8 +25,11 @@ NO_ADDRESS = CloudAddress("", 0, "")
 
 
 def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
-    """Return the members whose daemon is present, as candidates for the election. A master whose file was edited by hand,
-    without a new version, stays master: it gives the file a new version."""
+    """Return the members whose daemon is present, as candidates for the election.
+
+    The current master stays eligible if its corosync.conf was edited by hand without a version change, because the master
+    itself will give the edited file a new version.
+    """
     found = []
     for node in s.group.present:
         peer = s.group.peers[node]
@@ -60,8 +63,9 @@ def choose(s: MastershipScope) -> Facts:
     if not s.group.settled or s.elected.master in s.group.pending:
         return
     standing = candidates(s)
-    # `candidates` accepts a file edited by hand from the master only, so a change of master can change the result again. All
-    # members must compute the next result at the same position in the message order, so the loop goes on at once.
+    # Repeat the election until the result is stable. `candidates` tolerates a hand-edited file only on the current master, so a
+    # change of master can change the result again. The repetition cannot wait for a later step, because all members must reach
+    # the result at the same position in the message order.
     for _ in range(len(standing) + 1):
         master = election.elect(standing, s.in_force.file, s.elected.database, _returning(s))
         if master == s.elected.master:
@@ -76,7 +80,8 @@ def choose(s: MastershipScope) -> Facts:
     if s.elected.master is not None:
         s.holders.possible[s.elected.master] = None
     if s.quorate:
-        # The start is over when a master can act. A daemon that is alone in a quorate ring is elected, but cannot act.
+        # Cluster startup ends only when a master can act. Being elected is not enough: the only daemon in a quorate ring is
+        # elected, but cannot act until a quorum of daemons is present.
         s.elected.starting = s.elected.starting and (s.elected.master is None or not s.quorum.holds(s.group.present))
         _tell(s, standing)
 
@@ -121,14 +126,16 @@ def over(s: MastershipScope, node: NodeId, now: Instant) -> bool:
 
 
 def vacated(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
-    """Return when a node that is unreachable since `since` has released the service. The wait is the longer of two times: this
-    node's setting, and the other node's announcement."""
+    """Return the time by which a node that has been unreachable since `since` must have stopped the service.
+
+    The wait is the longer of the time that is configured on this node and the time that the unreachable node announced.
+    """
     known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.vacated_ms
     return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
 
 
 def waits(s: MastershipScope) -> list[Instant]:
-    """Return when the waits for former masters end, and when a reminder about an missing proof is due."""
+    """Return when the waits for former masters end, and when a reminder about a missing proof is due."""
     out = {node: since for node, since in s.holders.possible.items() if since is not None and node != s.me}
     remind_ms = proofs.REMIND_MS
     at = [Instant(out[n] + ((s.pace.last_step - out[n]) // remind_ms + 1) * remind_ms) for n in s.holders.unattended & set(out)]
@@ -185,7 +192,7 @@ def act(s: MastershipScope, now: Instant) -> None:
 
 
 def _decided(s: MastershipScope, now: Instant) -> bool:
-    """Return whether this node is clearly not master, or the time to find out is over."""
+    """Return whether the adopting mode can end, because this node is clearly not master or the mode has timed out."""
     if s.adopt_until is not None and now >= s.adopt_until:
         return True
     if s.matched and not s.quorum.quorate:
@@ -220,7 +227,10 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 
 def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
-    """Log which nodes the service waits for: the remaining ms, or the minutes so far if only a proof can end the wait."""
+    """Log the former masters that delay the start of the service.
+
+    The log entry gives the full length of the wait in ms. If only a proof can end the wait, it gives the minutes waited so far.
+    """
     others = [node for node in sorted(s.holders.possible) if node != s.me]
     silent = [node for node in others if node in s.holders.unattended]
     if not waits:
@@ -263,7 +273,7 @@ def say(s: MastershipScope, now: Instant) -> None:
         still = not held and (watchdog.suspended(s) or watchdog.spared(s, now)) and not image_locks.leaves_locks(s)
         still = still and (departure.told_at_rest(s) or not unlisted.named(s))
         if _blind(s):
-            s.mode = Mode.LEFT  # no `Farewell`: this node does not know what runs here, so it must not offer a proof
+            s.mode = Mode.LEFT  # send no `Farewell`, which would count as a proof: this node cannot check that no VM runs here
             s.out.do(Leave())
         elif s.role.farewell_at is not None or (still and watchdog.disarm(s)):
             _leave(s, now)
@@ -273,7 +283,7 @@ def say(s: MastershipScope, now: Instant) -> None:
     if s.mode is Mode.RUNNING and not s.role.acting and not held and s.elected.master != s.me and _believed_to_hold(s):
         s.role.released = s.group.epoch
         s.out.do(Multicast(Released(s.group.epoch)))
-    # A service that waits for a proof must not keep returned nodes in quarantine: their VMs would stay suspended.
+    # Readmit returned nodes even while the service start waits for a proof. Otherwise their VMs would stay suspended.
     ready = s.duties.taken(s.config.cloud is not None) or not cleared(s, now)
     if s.role.acting and ready and s.transaction.idle:
         _admit(s)

@@ -16,7 +16,10 @@ from corolistener.ids import Instant, NodeId
 
 
 def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
-    """Start the wait for lost nodes. If a daemon may be restarting, the wait starts when the time for its restart is over."""
+    """Start the timeout after which lost nodes are assumed to have stopped the service.
+
+    If a node's daemon may be restarting, this timeout starts only after the restart timeout has expired.
+    """
     for node in fact.nodes:
         if node in s.holders.possible:
             s.holders.possible[node] = max(now, s.fencing.spared.get(node, now))
@@ -34,8 +37,11 @@ def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
 
 
 def _need_proofs(s: MastershipScope) -> None:
-    """With a database, treat all possible holders that are unreachable as unattended. A primary is promoted only after a proof
-    that the former primary has stopped: elapsed time is not enough, because its clients may still write to it."""
+    """If the cluster has a database, require a proof for every unreachable possible holder, by marking it as unattended.
+
+    A new primary database is promoted only after a proof that the old primary has stopped. A timeout is not enough, because
+    clients may still be writing to the old primary.
+    """
     if s.config.serving.promotes:
         s.holders.unattended |= {node for node, since in s.holders.possible.items() if since is not None and node != s.me}
 
@@ -78,8 +84,11 @@ def _claims(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, In
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
-    """Add all absent nodes as possible holders if the members that remember former views have no quorum: the absent nodes may
-    have served in a view that is unknown here. An acting master adds none."""
+    """Add all missing nodes as possible holders, unless the members that have a record of earlier views form a quorum.
+
+    Without such a quorum, a missing node may have run the service in a view of which no member has a record. If this node is
+    already the acting master, no nodes are added.
+    """
     present = set(s.group.present)
     if not s.role.acting and not s.quorum.trusts(s.holders.remembering & present):
         for entry in s.in_force.nodes:

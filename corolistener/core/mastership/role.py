@@ -32,12 +32,15 @@ class Holders:
     possible: dict[NodeId, Instant | None] = field(default_factory=dict)
     """The time since which each possible holder is unreachable; None if it is reachable."""
     unattended: set[NodeId] = field(default_factory=set)
-    """Possible holders that are removed only after a proof, because no daemon there could stop the service, at their loss or
-    now. With a database, this includes all unreachable possible holders."""
+    """The possible holders for which a timeout is not enough, so that a proof is needed. These nodes have no daemon that could
+    stop the service, or had no daemon when they were lost. With a database, the set includes all unreachable possible
+    holders."""
     absent: set[NodeId] = field(default_factory=set)
-    """Nodes that were declared absent during the current view formation. The result shows which are possible holders."""
+    """Nodes that were declared absent during the current view formation. Once the view is formed, the possible holders among
+    these nodes are marked as unattended."""
     doubted: set[NodeId] = field(default_factory=set)
-    """Possible holders that may never have run the service. They were added because no member remembers which node ran it."""
+    """Nodes that count as possible holders only as a precaution, because the members have no reliable record of which node ran
+    the service."""
     former: NodeId | None = None
     """The last node that is known to have run the service."""
     remembering: frozenset[NodeId] = frozenset()
@@ -45,7 +48,11 @@ class Holders:
 
 @dataclass(slots=True)
 class Ability:
-    """Whether this node can be master. `found`: problems that the newest probe found; `unable`: problems that exclude it."""
+    """Whether this node can be master.
+
+    - `found`: the problems that the latest probe found.
+    - `unable`: the problems that currently make this node ineligible.
+    """
 
     looked: bool = False
     found: str = ""
@@ -56,7 +63,11 @@ class Ability:
 
 @dataclass(slots=True)
 class Standby:
-    """How this node's database follows the master's. `primary`: the master in the newest action. `again_at`: the next check."""
+    """The state of keeping this node's database a standby of the master's database.
+
+    - `primary`: the master that the latest `FollowDatabase` action referred to.
+    - `again_at`: the time of the next check.
+    """
 
     primary: NodeId | None = None
     ticket: Ticket | None = None
@@ -113,8 +124,11 @@ class Role:
 
 @dataclass(slots=True)
 class Delegation:
-    """The calls of the hook `relocate`. `reported`: the VMs that were passed to the hook and still wait, with their
-    generations. `calls`: the number of calls that have ended since a new VM was passed."""
+    """The state of the calls to the hook `relocate`.
+
+    - `reported`: the name and generation of each VM that was passed to the hook and is not relocated yet.
+    - `calls`: the number of calls that have finished since a VM was last added to `reported`.
+    """
 
     ticket: Ticket | None = None
     reported: frozenset[tuple[VmName, int]] = frozenset()

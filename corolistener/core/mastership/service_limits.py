@@ -18,7 +18,10 @@ def may_last_ms(known: Known) -> int:
 
 
 def believed(s: MastershipScope) -> None:
-    """Raise the service's time limit only when the new limit is committed, because other nodes wait for the limit they know."""
+    """Raise the time limit for stopping the service, once the ledger has committed the new limit.
+
+    Raising the limit earlier would be unsafe, because other nodes might still wait only for the old limit.
+    """
     longest = may_last_ms(admission.announced(s))
     if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed(s)):
         s.role.serves_ms = longest
@@ -42,8 +45,11 @@ def orderly_ms(serves_ms: int, timing: Timing) -> int:
 
 
 def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
-    """Set the time limit for an orderly stop of the service. A planned handover waits for a clean stop. Without the lease the
-    time counts from the end of the lease, even if this process noticed that end later."""
+    """Set the deadline for a clean stop of the service, after which the service is killed.
+
+    In a planned handover, the service gets its full stop timeout. After the loss of the lease, the time is counted from the end
+    of the lease, even if this process noticed the loss later.
+    """
     if s.role.acting or s.duties.service.had is False:
         s.role.kill_at = None
         return
@@ -57,7 +63,7 @@ def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
 
 
 def overdue(s: MastershipScope, now: Instant) -> bool:
-    """Return whether the time for an orderly stop of the service is over."""
+    """Return whether the deadline for a clean stop of the service has passed."""
     return s.role.kill_at is not None and now >= s.role.kill_at and s.mode is not Mode.ADOPTING
 
 

@@ -1,7 +1,8 @@
-"""The database of a node that is not master: its PostgreSQL server is a standby of the master's (`[database] directory`).
+"""Keeps the PostgreSQL server of a node that is not master a standby of the master's server (`[database] directory`).
 
-The action is repeated, because only a comparison with the primary shows whether the data has diverged. It fails until the new
-master's server accepts writes."""
+The action `FollowDatabase` is repeated periodically, because only a comparison with the primary shows whether the data has
+diverged. After a change of master, the action fails until the new master's server accepts writes.
+"""
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.lifecycle import Mode
@@ -24,7 +25,7 @@ def replicas(s: MastershipScope) -> tuple[str, ...]:
 
 
 def stale(s: MastershipScope) -> bool:
-    """Return whether this node does not replicate the database. Then data that it still has may be of any age."""
+    """Return whether database replication is off for this node, so that its copy of the data may be arbitrarily old."""
     me = s.entry(s.me)
     return s.config.serving.promotes and me is not None and me.replication is False
 

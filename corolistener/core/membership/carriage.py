@@ -16,14 +16,15 @@ def carried(s: MembershipScope, event: SendingLost | Speaking, now: Instant) -> 
 
 
 def sending_lost(s: MembershipScope) -> Facts:
-    """Handle the loss of all messages in flight. The next round collects their content again."""
+    """Handle the loss of all messages in flight: request a new Hello, so that the next round exchanges the lost state."""
     s.group.sent = s.lease.in_flight = None
     yield MessagesLost()
     s.out.hello = True
 
 
 def notice_stall(s: MembershipScope, now: Instant) -> None:
-    """Log once when the ring stops delivering, and once when it recovers: no other log entry explains why the lease ends."""
+    """Log once when the ring stops delivering messages, and once when it recovers. A stall lets the lease expire, and no other
+    log entry shows that cause."""
     lease = s.lease
     if lease.stalled:
         if lease.in_flight is None and lease.returned:

@@ -1,9 +1,10 @@
 """Stops corosync on this node if a broken link prevents a stable ring: two nodes reach a third node, but not each other.
 
-Each of the two asks the third for a ring without the other, again and again. With corosync 3.1.7 the third node was in a ring
-for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a lease therefore learns which links
-work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside this ring stops its own corosync.
-It starts corosync again when the node could be in the ring, or when the others have no quorum without it (decisions/0021)."""
+Each of the two nodes keeps trying to form a ring with the third node and without the other node. With corosync 3.1.7 the third
+node was in a ring for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a lease therefore
+learns which links work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside this ring stops
+its own corosync. The node starts corosync again when it could be part of the ring, or when the other nodes need it for quorum
+(decisions/0021)."""
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
 from corolistener.core.membership.scope import MembershipScope
@@ -18,11 +19,13 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 PATIENCE_MS = 5000
-"""How long a node must prevent a stable ring before it stops its corosync (ms). New links need seconds to connect."""
+"""A node stops its corosync after it has prevented a stable ring for this time (ms). The delay lets new links connect, which
+takes seconds."""
 RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
-"""The minimum time for which corosync stays stopped (ms): the first value and the upper limit. Each stop doubles the time,
-because corosync's port may be blocked although the other node answers on another port, and each return ends the leases of all
-nodes."""
+"""The back-off before a stopped corosync is started again (ms): initial value and upper limit. Each stop doubles the back-off.
+
+A link can seem repaired when it is not: the other node answers the survey while corosync's port is still blocked. Each attempt
+to rejoin then ends the leases of all nodes, so attempts must be rare."""
 SHOWN_MOST = 3
 
 

@@ -28,11 +28,12 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
 
 
 def strangers(owners: Mapping[NodeId, str], owned: bool) -> dict[NodeId, str]:
-    """Return the members whose ledger has another owner than the most common one, with that other owner.
+    """Return the members whose ledger belongs to a different cluster than most ledgers, each with that cluster's id.
 
-    An owner is a cluster; '' means that a ledger has no owner yet. If two owners are equally common, the right ledger is
-    unknown, and all members with an owner are returned. `owned`: at least one ledger has had a change. Before any change there
-    are no strangers: a cluster may have opened its first term twice, if the few nodes that stored it were lost.
+    - `owners`: the cluster that owns each member's ledger; '' if the ledger has no owner yet. If the two most common owners are
+      tied, the right ledger is unknown, and all members with an owner are returned.
+    - `owned`: True if at least one ledger has had a change. If False, the result is empty, because different owners are still
+      normal: a cluster opens its first term again, with a new id, if the few nodes that stored that term were lost.
     """
     if not owned:
         return {}

@@ -24,12 +24,12 @@ class MessagesLost:
 
 @dataclass(frozen=True, slots=True)
 class VotesChanged:
-    """The votes of nodes have changed, or the set of nodes whose votes are counted."""
+    """The votes of some nodes have changed, or the set of voting nodes has changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class QuorumLost:
-    """This node has no quorum. `had`: it had quorum until now."""
+    """This node has no quorum. `had` is True if the node had quorum until now."""
 
     had: bool
 
@@ -41,8 +41,11 @@ class LeaseExpired:
 
 @dataclass(frozen=True, slots=True)
 class NodesLost:
-    """Nodes have left without a farewell. `alive`: nodes whose daemon was in the view until then.
-    `pending`: nodes whose daemon had left before, and when."""
+    """Nodes have left the view without sending `Farewell`.
+
+    - `alive`: the nodes whose daemon was in the view until the loss.
+    - `pending`: the nodes whose daemon had left earlier, each with the time at which it left.
+    """
 
     nodes: tuple[NodeId, ...]
     alive: frozenset[NodeId] = frozenset()
@@ -79,7 +82,7 @@ class Readmitted:
 
 @dataclass(frozen=True, slots=True)
 class ViewFormed:
-    """A new view was formed, and all its members have the same one."""
+    """A new view was formed. All its members have computed the same view."""
 
     formed: Formed
 
@@ -96,7 +99,7 @@ class HelloDue:
 
 @dataclass(frozen=True, slots=True)
 class MasterChanged:
-    """The view has another master, or no master."""
+    """The master of the view has changed, or the view no longer has a master."""
 
 
 Fact = (
@@ -117,5 +120,5 @@ Fact = (
     | MasterChanged
 )
 Facts = Iterator[Fact]
-"""All reactions to a fact run before the function that found it continues.
-A function that returns facts does nothing until the caller iterates over them, with `reactions.take` or `yield from`."""
+"""The return type of generators that yield facts. All reactions to a fact run before the generator continues. A function that
+returns facts does nothing until the caller iterates over them, with `reactions.take` or `yield from`."""

@@ -43,7 +43,7 @@ class Peer:
     """The lost nodes that the member's fence agents could not switch off, with the error messages of the agents."""
     inventory: Inventory = NO_INVENTORY
     protocol: int = FIRST
-    """The highest protocol level that the member knows."""
+    """The highest protocol level that the member supports."""
     arrival: Arrival = Arrival()
 
 
@@ -52,7 +52,7 @@ NOWHERE = Epoch()
 
 
 def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behind: bool = False) -> Peer:
-    """Return the `Peer` that a Hello describes. `behind`: the node returns to a view that went on without it."""
+    """Return the `Peer` that a Hello describes. `behind` is True if the node rejoins a view that continued without it."""
     announced = hello.boot, hello.lease_ms, hello.grace_ms, hello.watchdog_ms, hello.weak, hello.stop_ms
     known = Known(node, *announced, hello.later) if hello.lease_ms else None
     return Peer(
@@ -101,9 +101,10 @@ class Formed:
 def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None = None) -> Formed:
     """Compute the view from the Hellos of a round and the configuration that was committed meanwhile. A pure function.
 
-    The newest epoch wins. A node with an older epoch was left behind. If it had duties, it is quarantined (`disallowed`) until
-    the master's verdict, unless that would quarantine all nodes. A node was not left behind if only its daemon restarted
-    (`pending` for the others), or if it never left the view (`_staying`).
+    The newest epoch wins, and a node with an older epoch counts as left behind. There are two exceptions: only the node's
+    daemon restarted (the other members list it as `pending`), or the node never left the view (`_staying`). A node that was
+    left behind and had duties is quarantined (`disallowed`) until the master readmits it. If all nodes would be quarantined,
+    the nodes with the newest epoch are exempt.
     """
     key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
     newest = max(key.values())
@@ -120,7 +121,8 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     }
     if shut_out >= set(hellos):
         shut_out -= set(current)
-    # A node that was left behind may remember a holder that was excluded since, and that no member could exclude again.
+    # Ignore the `claims` of nodes with an older epoch. They can list a possible holder of the service that the cluster has
+    # since ruled out, and no member could rule it out a second time.
     told = hellos.values() if newest[0] == NOWHERE else [hellos[node] for node in current]
     claimed = {n for hello in told for n in hello.claims if n not in hellos}
     claimed |= {node for node, hello in hellos.items() if hello.holding}
@@ -147,8 +149,9 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
 def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:
     """Return the nodes that all nodes in `current` had in their view when they sent their Hello, and that kept their lease.
 
-    The newest view cannot have continued without such a node, even if its Hello has an older `epoch`. A restarted daemon has no
-    epoch until it knows the votes, and the epoch may advance while a Hello is in flight.
+    The newest view cannot have continued without such a node, even if its Hello has an older `epoch`. An older epoch has two
+    harmless causes: a restarted daemon has no epoch until it has received the vote counts, and the epoch can advance while a
+    Hello is in flight.
     """
     views = [hellos[node].view for node in current]
     return frozenset(

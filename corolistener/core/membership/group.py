@@ -1,6 +1,6 @@
 """The group of daemons in this node's ring: its members, their reports, and the view that they form.
 
-This state changes only through CPG's events, in delivery order. Only `sent` and the times are this node's own."""
+This state changes only through CPG's events, in delivery order. Only `sent` and the timestamps are local to this node."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -19,13 +19,15 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(slots=True)
 class Group:
-    """This node's knowledge of the ring, the CPG group, the open round and the view.
+    """The state of the ring, the CPG group, the open round of Hellos, and the view on this node.
 
-    `members`: the group as CPG reports it. `down`: nodes that CPG reported as down, until the new ring is known. CPG reports
-    the group first and the ring last, so nothing is decided in between. `sent`: identifies this node's Hello in flight.
-    `epoch`: of this view; it advances with every delivered change of the view or its master. `unawaited`: nodes of this
-    ring and group that no round waits for until they send a Hello. `committed`: the newest configuration committed in this ring
-    and group.
+    - `members`: the group as CPG reports it.
+    - `down`: the nodes that CPG reported as down; cleared when the new ring is reported. CPG reports the group change before
+      the ring change, and nothing is decided between the two reports.
+    - `sent`: the ring and the group of this node's Hello in flight.
+    - `epoch`: the epoch of the view. It advances with every delivered change of the view or of the master.
+    - `unawaited`: the nodes that rounds in this ring and group do not wait for. A node is removed when it sends a Hello.
+    - `committed`: the newest configuration that was committed in this ring and group.
     """
 
     me: NodeId
@@ -36,7 +38,8 @@ class Group:
     """This daemon is in the group of a known ring."""
     down: set[NodeId] = field(default_factory=set)
     freed: set[NodeId] = field(default_factory=set)
-    """Nodes whose daemon has ended permanently. Claims about them in Hellos of this ring and group are outdated."""
+    """Nodes whose daemon has ended permanently. If a Hello of this ring and group still lists such a node as pending or as a
+    possible holder of the service, that entry is ignored."""
     open: bool = False
     round_since: Instant = Instant(0)
     sent: tuple[RingId, tuple[NodeId, ...]] | None = None
@@ -48,7 +51,8 @@ class Group:
     seen: dict[NodeId, Instant] = field(default_factory=dict)
     declared: dict[NodeId, Instant] = field(default_factory=dict)
     spoke: dict[NodeId, Instant] = field(default_factory=dict)
-    """When a part of a long message last arrived from each node. That message may be its Hello, or its Hello may follow."""
+    """When a part of a long message last arrived from each node. Each part restarts the timeout for the node's Hello, because
+    the long message can be the Hello or can delay it."""
     epoch: Epoch = Epoch()
     formed_once: bool = False
     ring_wall_s: int = 0
@@ -82,15 +86,16 @@ class Group:
 
     @property
     def level(self) -> int:
-        """The protocol level of the view: the lowest of its members, and the first level without a view.
+        """The protocol level of the view: the lowest level of its members, or `FIRST` if there is no view.
 
         All members compute the same level, because a view is formed from the same Hellos. The master may write only data that
-        this level supports."""
+        this level supports.
+        """
         return min((peer.protocol for peer in self.peers.values()), default=FIRST)
 
     @property
     def held_back_by(self) -> tuple[NodeId, ...]:
-        """The members that know only the level of the view, if another member knows a higher one."""
+        """The members with the lowest protocol level, which limit the view's level; empty if all levels are equal."""
         lowest = tuple(node for node, peer in sorted(self.peers.items()) if peer.protocol == self.level)
         return lowest if len(lowest) < len(self.peers) else ()
 
@@ -118,7 +123,7 @@ class Group:
         }
 
     def ledger_owned(self) -> None:
-        """Record that the ledger has had a change, so that every majority knows its owner."""
+        """Record that the ledger has had a change. From then on, every majority has a node that stored the ledger's owner."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_round(self, now: Instant) -> None:
@@ -169,7 +174,7 @@ class Group:
             self.pending.pop(node, None)
             self.gone[node] = "lost"
         if self.peers and all(peer.disallowed for peer in self.peers.values()):
-            # No member is left that could readmit the others: the remaining members are the view.
+            # All remaining members are quarantined, so no master could readmit them. End their quarantine.
             self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}
         return lost
 
@@ -191,7 +196,8 @@ class Group:
     def hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
         """Record a Hello that was sent for this ring and this group. It opens a round if no round is open.
 
-        A member sends one Hello per round, and only after its last one was delivered, so no Hello counts for a later round.
+        A member sends one Hello per round, and only after its previous Hello was delivered. So a Hello is never counted in a
+        later round by mistake.
         """
         if sender == self.me and self.sent == (hello.ring, hello.members):
             self.sent = None
@@ -217,8 +223,11 @@ class Group:
             self.freed.add(sender)
 
     def able(self, sender: NodeId, why: str, unfenced: tuple[tuple[NodeId, str], ...]) -> bool:
-        """Record why a node cannot take the duties of a master ('' if it can), and the errors of its fence agents. Return True
-        if `why` has changed."""
+        """Record a member's `Able` message. Return True if `why` has changed.
+
+        - `why`: why the member cannot take the duties of a master; '' if it can.
+        - `unfenced`: the errors of the member's fence agents, by lost node.
+        """
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], unable=why)
         if sender not in self.peers:
@@ -293,7 +302,8 @@ class Group:
         return [Instant(since + hello_ms) for since in (self.round_since, *self.spoke.values())]
 
     def silences(self, lease_ms: int, last: Instant) -> list[Instant]:
-        """Return times at which another node may be declared absent, including the first such time after `last`."""
+        """Return deadlines at which a silent peer can be declared absent. The result can omit some deadlines, but always
+        includes the first deadline after `last`."""
         oldest = min(self.seen.values(), default=None)
         if oldest is not None and oldest + lease_ms > last and oldest != self.seen.get(self.me):
             return [Instant(oldest + lease_ms)]

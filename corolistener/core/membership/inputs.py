@@ -1,7 +1,8 @@
 """The few values that lower packages of the core read from higher packages. No other data of higher packages is visible.
 
-A heartbeat acknowledges the ledger, and a quorum is counted against corosync.conf. So these values cannot come from lower
-packages. All are read-only, and mypy checks that the objects of the higher packages provide them (decisions/0020)."""
+Membership needs these values because a heartbeat acknowledges the stored ledger version, and quorum is checked against
+corosync.conf. Both belong to higher packages. All values are read-only, and mypy checks that the objects of the higher packages
+provide them (decisions/0020)."""
 
 from collections.abc import Mapping, Set
 from typing import Protocol
@@ -92,7 +93,7 @@ class RoleInput(Protocol):
 
 
 class DutiesInput(Protocol):
-    """How far this node has taken the duties of a master."""
+    """This node's progress in taking the duties of a master."""
 
     @property
     def nothing_held(self) -> bool: ...

@@ -1,8 +1,8 @@
 """The lease is this node's right to act, for a limited time. It needs corosync's quorum in the current ring.
 
-votequorum's result is accepted only if it is also a majority of all votes (core/model/quorum): only such a majority excludes
-the other nodes. Events of CPG and quorum have no common order, so a quorum report is valid only for the ring whose id it
-contains. Lease: safety.md, "The argument", 1 and 2."""
+votequorum's result is accepted only if it is also a majority of all votes (core/model/quorum): only such a majority rules out a
+second quorate partition. Events of CPG and quorum have no common order, so a quorum report is valid only for the ring whose id
+it contains. Lease: safety.md, "The argument", 1 and 2."""
 
 from dataclasses import dataclass, field
 
@@ -14,9 +14,13 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(slots=True)
 class Recount:
-    """The state of core/membership/recount. `had`: the last quorate ring.
-    `until`: until when votequorum is watched, because quorum was lost in an unchanged ring: no node was lost, so a reload or an
-    operator caused it. `since`: since when votequorum has needed too many votes."""
+    """The state of core/membership/recount, which restores quorum that was lost in a configuration reload.
+
+    - `had`: the last quorate ring.
+    - `until`: when this node stops monitoring votequorum. Monitoring starts when quorum is lost in an unchanged ring: no node
+      was lost, so the cause must be a reload or an operator.
+    - `since`: when votequorum began to require too many votes.
+    """
 
     had: RingId = NO_RING
     until: Instant | None = None
@@ -31,7 +35,7 @@ class Recount:
 
 @dataclass(slots=True)
 class Sent:
-    """A heartbeat of this node that came back in this ring. `heard`: nodes whose heartbeats were delivered after it."""
+    """A heartbeat that this node sent and received back in this ring. `heard`: the nodes whose heartbeats arrived later."""
 
     at: Instant
     heard: set[NodeId] = field(default_factory=set)
@@ -41,8 +45,9 @@ class Sent:
 class Lease:
     """This node's right to act. It starts at the send time of this node's newest confirmed heartbeat.
 
-    A heartbeat is confirmed if it was delivered back in ring R, R is quorate under that ring id, and heartbeats followed in R
-    from members that form a quorum with this node. So every later quorate view without this node is newer than the heartbeat.
+    A heartbeat is confirmed when three conditions hold: it was delivered back to this node in ring R, corosync reports R as
+    quorate, and members that form a quorum with this node had their heartbeats delivered after it in R. So every later quorate
+    view without this node is newer than the heartbeat.
     """
 
     duration_ms: int
@@ -50,19 +55,19 @@ class Lease:
     ever_held: bool = False
     """This process has had a lease."""
     ended_at: Instant | None = None
-    """When the last lease ended. If the lease was given up early, this is still its regular end."""
+    """When the last lease ended. If the lease was given up early, this is the time at which it would have expired."""
     count: int = 0
     next_at: Instant = Instant(0)
     in_flight: Instant | None = None
     returned: list[Sent] = field(default_factory=list)
     ends: Instant | None = None
     stalled: bool = False
-    """The log has reported that this node's heartbeat is not delivered back."""
+    """True if it was already logged that the ring does not deliver this node's heartbeat."""
     stirred: bool = False
     """A heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
 
     def stalls_at(self, stalled_ms: int) -> Instant | None:
-        """Return when to log that the heartbeat in flight is late; None if that was logged, or if none is in flight."""
+        """Return when to log the heartbeat in flight as late; None if already logged, or if no heartbeat is in flight."""
         return Instant(self.in_flight + stalled_ms) if self.in_flight is not None and not self.stalled else None
 
     def valid(self, now: Instant) -> bool:
@@ -99,7 +104,7 @@ class Lease:
             self.stirred = True
 
     def confirm(self, now: Instant, me: NodeId, quorum: Quorum, lease_ms: int) -> None:
-        """Extend the lease by the newest confirmed heartbeat. Call this only if the ring is quorate."""
+        """Renew the lease from the send time of the newest confirmed heartbeat. Call this only if the ring is quorate."""
         self.stirred = False
         for index in range(len(self.returned) - 1, -1, -1):
             sent = self.returned[index]

@@ -12,11 +12,13 @@ Links = Mapping[NodeId, Collection[NodeId]]
 
 @dataclass(slots=True)
 class Connectivity:
-    """The state of core/membership/connectivity.
+    """The state of core/membership/connectivity, which stops corosync while this node prevents a stable ring.
 
-    `links`: the last survey, while this node has no lease. `since`: since when the surveys have shown that this node must not
-    be in the ring. `out`: this node has stopped its corosync for this reason. `stopped_at`: when it did so last. `stops`: the
-    number of stops in a row.
+    - `links`: the result of the last link survey. It is kept only while this node has no lease.
+    - `since`: when the surveys began to show that this node prevents a stable ring.
+    - `out`: True if this node has stopped its corosync for that reason.
+    - `stopped_at`: when this node last stopped its corosync.
+    - `stops`: the number of consecutive stops.
     """
 
     links: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)
@@ -31,14 +33,15 @@ class Connectivity:
 
 
 def hear(links: Links, one: NodeId, other: NodeId) -> bool:
-    """Return whether the nodes hear each other. One report is enough: knet connects a link only if both directions work."""
+    """Return whether two nodes reach each other. A report from either node is enough, because knet connects a link only if both
+    directions work."""
     return other in links.get(one, ()) or one in links.get(other, ())
 
 
 def lasting_ring(links: Links, ranked: Sequence[NodeId]) -> tuple[NodeId, ...]:
-    """Return a stable ring: nodes that all hear each other, sorted. Equal links give the same ring on every node.
+    """Return a stable ring: nodes that all reach each other, sorted. Every node computes the same ring from the same links.
 
-    Nodes that hear many others come first, then those with a high rank. This does not always find the largest ring.
+    The algorithm is greedy: it prefers nodes with many links, then nodes with a high rank. It can miss the largest ring.
     """
     nodes = {*links, *(node for heard in links.values() for node in heard)}
     places = {node: place for place, node in enumerate(ranked)}
@@ -54,12 +57,13 @@ def _heard(links: Links, node: NodeId, nodes: Collection[NodeId]) -> int:
 
 
 def broken_pairs(links: Links) -> list[tuple[NodeId, NodeId, NodeId]]:
-    """Return (a, b, c) for all nodes a and b that do not hear each other although c, the lowest such node, hears both."""
+    """Return (a, b, c) for each pair of nodes a and b that cannot reach each other, but both reach a third node c. If there are
+    several such third nodes, c has the lowest id."""
     nodes = sorted({*links, *(node for heard in links.values() for node in heard)})
     found = []
     for one, other in combinations(nodes, 2):
         between = (each for each in nodes if hear(links, one, each) and hear(links, other, each))
-        reported = one in links or other in links  # otherwise nothing is known about their link
+        reported = one in links or other in links  # the state of a link is unknown if neither node sent a report
         if reported and not hear(links, one, other) and (third := next(between, None)) is not None:
             found.append((one, other, third))
     return found

@@ -1,21 +1,26 @@
 """This module finds the daemon process of each node. Any process with access to corosync may join the daemons' group.
 
-CPG reports processes, but the rest of the core deals with nodes. The daemon of a node is the process that sent the last Hello.
-A Hello contains its process id, so a copy that another process sends does not count. On this node, the daemon is this process.
+CPG reports processes, but the rest of the core deals with nodes. The daemon of a node is the process that sent the node's last
+Hello. A Hello contains the daemon's process id, so a copy from another process is ignored. On this node, the daemon is this
+process.
 
-- Only messages of daemons count, with two exceptions. `Vacated` (a daemon ended permanently) counts from the process that it
-  names. While a node's daemon is unknown, anything that its processes send shows that it is not silent.
-- `Committed` and `Absent` decide how the next view is formed. If a process sends them before its Hello, they are kept until the
-  Hello shows that it is the daemon. An `Absent` is dropped if its node sends a Hello later. The other members of the former
-  view have already applied these messages, and all members of the next view must agree on files and members.
-- A node is in the group while any of its processes is. Exception: the daemon has left, and all remaining processes were already
-  there when it sent its Hello. The exception ends when any process joins: a new member cannot distinguish them from a daemon
-  that has not sent its Hello, and all must agree on the group. A round waits for them as for a silent daemon.
-- A new member knows a daemon only from a Hello after its own join. So the exception needs a Hello since the last join. Without
-  one, the leave of any process of that node is a group change for all members, because it may be the daemon's.
-- If another process leaves beside a known daemon, nothing is reported. A killed daemon may leave after the next daemon has
-  joined. So while a node has a new process beside its daemon, the others report in their Hellos that this daemon may be
-  restarting.
+- Only messages of daemons are accepted, with two exceptions. `Vacated` (a daemon ended permanently) is accepted from the
+  process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of the
+  node's processes are passed on, because they show that the node is not silent.
+- `Committed` and `Absent` affect how the next view is formed. If a process sends these messages before its Hello, they are
+  buffered until the Hello identifies the process as the daemon. They must not be lost: the other members of the former view
+  have already applied them, and all members of the next view must agree on files and members. A buffered `Absent` is dropped if
+  the absent node sends a Hello later.
+- A node is in the group while any of its processes is in the group. Exception: the daemon has left, and all remaining processes
+  had joined before the daemon's Hello. The exception ends when any process joins, because all members must agree on the group,
+  and a new member cannot distinguish the remaining processes from a daemon whose Hello is still to come. A round then waits for
+  the node as it waits for a silent daemon.
+- A new member can identify a daemon only by a Hello that is delivered after the member joined. So the exception applies only if
+  the daemon has sent a Hello since the last join. Otherwise, all members report a group change when any process of that node
+  leaves, because that process could be the daemon.
+- If a node's daemon is known and a different process of the node leaves, no event is reported.
+- A killed daemon can leave the group after its successor has joined. So while a node has a new process in addition to its
+  daemon, the other members list the node as restarting in their Hellos.
 
 This state changes only through CPG's events, in delivery order. Events without process ids (old scenarios) pass unchanged."""
 
@@ -33,10 +38,16 @@ NOBODY: frozenset[int] = frozenset()
 
 @dataclass(slots=True)
 class Processes:
-    """The processes of each node in the group, and which of them is the daemon. `pid`: this process, on node `me` (0: unknown).
-    `here`: each node's processes in the group. `said`: the process that sent each node's last Hello. `beside`: the node's other
-    processes at that time. `gone`: nodes with only such processes left. `known`: nodes whose daemon has sent a Hello since any
-    process joined. All members know these daemons, and that no process of these nodes joined later."""
+    """Tracks the processes of each node in the group, and which process is the node's daemon.
+
+    - `me`, `pid`: this node's id and this process's id. `pid` is 0 if unknown.
+    - `here`: each node's processes in the group.
+    - `said`: the process that sent each node's last Hello.
+    - `beside`: each node's other processes at the time of that Hello.
+    - `gone`: the nodes whose daemon has left, so that only processes in `beside` remain.
+    - `known`: the nodes whose daemon has sent a Hello since the last join of any process. All members have identified these
+      daemons, and agree that no process of these nodes joined later.
+    """
 
     me: NodeId
     pid: int = 0
@@ -46,8 +57,10 @@ class Processes:
     gone: set[NodeId] = field(default_factory=set)
     known: set[NodeId] = field(default_factory=set)
     early: dict[tuple[NodeId, int], dict[NodeId | None, Event]] = field(default_factory=dict)
-    """Messages by node and process, while the node's daemon has sent no Hello in this group.
-    They are the last `Committed` (key None) and the last `Absent` about each node."""
+    """Buffered messages from nodes whose daemon has not yet sent a Hello in this group, by sending node and process id.
+
+    Each buffer holds the last `Committed` (under the key None) and the last `Absent` about each node.
+    """
 
     def sift(self, event: Event, out: Out) -> tuple[Event, ...]:
         """Translate an event about processes into events about nodes. Return no events if the process is not a daemon."""
@@ -92,7 +105,7 @@ class Processes:
         for node, why in event.left:
             there = self.here.get(node, NOBODY)
             if there and self._daemon(node) not in before.get(node, NOBODY) - there:
-                continue  # this process was not the daemon
+                continue  # the process that left was not the daemon
             lost[node] = why
             self.said.pop(node, None)
             if node in self.known:
@@ -104,7 +117,7 @@ class Processes:
             self.gone.clear()
             self.known.clear()
         self.gone &= set(self.here)
-        self.early.clear()  # a daemon that sends its Hello after this change knows these messages
+        self.early.clear()  # a Hello that is sent after this group change already reflects the buffered messages
         return (GroupChanged(self._members, joined, tuple(lost.items())),)
 
     @property
@@ -112,7 +125,7 @@ class Processes:
         return tuple(sorted(set(self.here) - self.gone))
 
     def _hello(self, event: Event, node: NodeId, hello: Hello, pid: int, out: Out) -> tuple[Event, ...]:
-        if hello.members == self._members:  # otherwise the Hello is not valid
+        if hello.members == self._members:  # a Hello is valid only if it names the current group
             for each in self.early.values():
                 each.pop(node, None)
         early = self.early.pop((node, pid), {})

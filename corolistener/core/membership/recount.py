@@ -1,9 +1,9 @@
 """This module restores quorum that was lost in a configuration reload, if votequorum does not restore it by itself.
 
-At a reload, every node reads its own file and announces its expected votes, but only if the number is new to it. Only an
-announcement can lower the votes needed. While files differ, announcements can cross: then all nodes expect 3 votes but need 4,
-and later reloads find no new number. So this module sets the expected votes to what this corosync itself expects, never to
-another number (decisions/0011). core/model/quorum checks for a majority of all votes."""
+At a reload, every node reads its own file and announces its expected votes, but only if the number has changed on that node.
+Only an announcement can lower the votes needed. While files differ, announcements can cross: then all nodes expect 3 votes but
+need 4, and later reloads find no new number. So this module sets the expected votes to what this corosync itself expects, never
+to another number (decisions/0011). core/model/quorum checks for a majority of all votes."""
 
 from collections.abc import Collection
 
@@ -15,7 +15,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 ARRIVES_MS = 1000
-"""How long announcements in flight may take to arrive (ms)."""
+"""How long to wait for votequorum's announcements of expected votes that may still be in flight (ms)."""
 WATCHED_MS = 50_000
 
 
@@ -31,7 +31,8 @@ def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
 
 
 def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
-    """Return True if votequorum needs more than a majority of its own expected votes, and of the votes present."""
+    """Return True if votequorum's threshold is too high: above both a majority of the locally expected votes and a majority of
+    the votes present."""
     there = sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
     return quorum.own > 0 and max(quorum.own, there) // 2 + 1 < quorum.needed
 

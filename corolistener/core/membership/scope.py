@@ -76,7 +76,7 @@ class MembershipScope:
 
     @property
     def quorate(self) -> bool:
-        """Return whether the current ring is quorate, by a report about this ring."""
+        """Return whether the current ring is quorate. A quorum report about a different ring does not count."""
         return self.matched and self.quorum.quorate
 
     def entry(self, node: NodeId) -> NodeEntry | None:

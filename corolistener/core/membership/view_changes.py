@@ -55,9 +55,9 @@ def tell_lost(
     alive: Collection[NodeId] = (),
     pending: Mapping[NodeId, Instant] | None = None,
 ) -> Facts:
-    """Report nodes that left the view without a farewell. `alive` and `pending`: see `NodesLost`.
-    They may return in time, because a restart of corosync also stops the daemon. If the rest of the view has no quorum, this
-    node ends its lease at once and does not wait until it expires."""
+    """Report nodes that left the view without a farewell. `alive` and `pending`: see `NodesLost`. Nodes in `pending` may return
+    soon: a restart of corosync also stops the daemon, so they may only be restarting. If the rest of the view has no quorum,
+    this node ends its lease at once instead of letting the lease expire."""
     for node in nodes:
         if node != s.me:
             s.out.note(NoteCode.LEFT, node=node, master=node == s.elected.master)
@@ -99,7 +99,7 @@ def weigh(s: MembershipScope) -> Facts:
 
 
 def _weigh_all(s: MembershipScope) -> Facts:
-    """Compute the sets of all votes again, if an input has changed."""
+    """Recompute the node lists of which quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
     if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
@@ -144,15 +144,17 @@ def end_lease(s: MembershipScope, reason: Reason) -> Facts:
 
 
 def recalled(s: MembershipScope) -> None:
-    """Limit the lease to the length in the ledger: the other nodes rely on it until this process is admitted."""
+    """Limit the lease duration to the value in the ledger. Other nodes rely on that value until this process is admitted."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.lease.duration_ms = min(s.lease.duration_ms, known.lease_ms)
 
 
 def shorten(s: MembershipScope, lease_ms: int) -> None:
-    """Apply a shorter lease at once, also to the running lease, because the other nodes will soon rely on it.
-    A longer lease must wait until the ledger contains it (`_belong`)."""
+    """Apply a shorter lease duration at once, even to the current lease, because other nodes will soon rely on the new value.
+
+    A longer duration takes effect only after the ledger contains it (`_belong`).
+    """
     if lease_ms < s.lease.duration_ms:
         if s.lease.ends is not None:
             s.lease.ends = Instant(s.lease.ends - (s.lease.duration_ms - lease_ms))
@@ -192,7 +194,8 @@ def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 
 
 def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
-    """Record that the sender released its duties. The message is valid only in its view: the sender may retake them later."""
+    """Record that the sender has released its duties. The message is valid only in the view in which it was sent, because the
+    sender can take the duties again in a later view."""
     peer = s.group.peers.get(sender)
     if peer is not None and message.line == s.group.epoch:
         s.group.peers[sender] = replace(peer, holding=False)
@@ -237,8 +240,8 @@ def keep_up(s: MembershipScope, now: Instant) -> Facts:
 
 
 def _belong(s: MembershipScope) -> Facts:
-    """Take part in a quorate view.
-    If two partitions can both be quorate (two_node), the view is primary only while no unreachable node may be serving."""
+    """Take part in a quorate view. If two partitions can both be quorate (two_node), the view does not count as primary while
+    an unreachable node could still run the service."""
     if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
     if not s.out.hello:
@@ -254,7 +257,11 @@ def _belong(s: MembershipScope) -> Facts:
 
 
 def _hello(s: MembershipScope) -> Facts:
-    """Request a Hello once per round, and when this node is not in the view or all members must learn a change at once."""
+    """Yield `HelloDue` if this node must send a Hello.
+
+    A Hello is due once in each open round. Outside a round, it is due if this node is not in the view, or if all members must
+    receive a change at the same time (`out.hello`).
+    """
     group = s.group
     due = s.me not in group.said if group.open else s.me not in group.peers or s.out.hello
     if due and group.sent != (group.ring, group.here):

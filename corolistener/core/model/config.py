@@ -1,4 +1,4 @@
-"""The facts that the core needs about the cluster and about its own node. The core never reads these facts itself."""
+"""The facts that the core needs about the cluster and its own node. They are passed in: the core reads no files."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -23,7 +23,11 @@ class ConfigId:
 
 @dataclass(frozen=True, slots=True)
 class NodeEntry:
-    """One node of the nodelist. `replication`: None if the file does not set it. `votes`: its quorum_votes."""
+    """One node of the nodelist in corosync.conf.
+
+    - `replication`: the node's `replication` setting; None if the file does not set it.
+    - `votes`: the node's quorum_votes.
+    """
 
     id: NodeId
     name: str = ""
@@ -35,8 +39,12 @@ class NodeEntry:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The facts of one corosync.conf. `nodes`: sorted by id. `ports`: the ports of ihttpd, in the order of the file. `device`:
-    the votes of the quorum device, 0 without one."""
+    """The cluster as one corosync.conf describes it.
+
+    - `nodes`: the nodelist, sorted by id.
+    - `ports`: the ports of ihttpd, in the order in which the file lists them.
+    - `device`: the votes of the quorum device; 0 if there is no quorum device.
+    """
 
     id: ConfigId
     name: str
@@ -71,11 +79,13 @@ KILLING_MS = 500
 
 @dataclass(frozen=True, slots=True)
 class Serving:
-    """How the service can be stopped. `stop_ms`: how long a planned handover waits for a clean stop.
+    """The settings of the service that runs on the master.
 
-    `killable` False: it runs elsewhere and cannot be killed from here. Any stop may take `stop_ms`, and the other nodes wait.
-    `promotes`: the service has a PostgreSQL server on every node, and the master's is the primary.
-    `relocates`: the service chooses new nodes for the VMs of lost nodes, instead of the planner.
+    - `stop_ms`: how long a planned handover waits for a clean stop of the service.
+    - `killable`: False if the service runs elsewhere and this node cannot kill it. Every stop can then take `stop_ms`, and the
+      other nodes wait that long.
+    - `promotes`: True if the service has a PostgreSQL server on every node, and the master's server is the primary.
+    - `relocates`: True if the service, not the planner, chooses new nodes for the VMs of lost nodes.
     """
 
     stop_ms: int = 60_000
@@ -85,7 +95,7 @@ class Serving:
 
     @property
     def announced_ms(self) -> int:
-        """How long the other nodes must wait after the end of the lease, in ms; 0 if the grace is enough."""
+        """How long other nodes must wait for the service to stop after this node's lease ends; 0 if `grace_ms` is enough."""
         return 0 if self.killable else self.stop_ms
 
 
@@ -122,12 +132,13 @@ class Timing:
 
     @property
     def stalled_ms(self) -> int:
-        """The time without delivery of our own heartbeat after which the ring is stalled. Forming a new ring is faster."""
+        """The ring counts as stalled if this node's heartbeat is not delivered within this time. A normal ring change takes
+        less time, so it does not count as a stall."""
         return self.lease_ms * 3 // 4
 
     @property
     def vacated_ms(self) -> int:
-        """The time without contact after which a former master has released the service."""
+        """How long a former master needs, at most, to release the service after contact with it was lost."""
         return self.lease_ms + self.grace_ms
 
 
@@ -150,7 +161,7 @@ class Unreconciled(Enum):
 
 
 class ProofKind(OpenEnum):
-    """Why the cluster may believe that an incarnation of a node runs nothing any more (safety.md, "The argument", 5)."""
+    """The kinds of proof that an incarnation of a node runs nothing any more (safety.md, "The argument", 5)."""
 
     FAREWELL = "farewell"
     AGENT = "agent"
@@ -161,11 +172,15 @@ class ProofKind(OpenEnum):
 
 @dataclass(frozen=True, slots=True)
 class Care:
-    """How this node takes part in running VMs. `hypervisor`: it has one. `capacity` None: it gets no VMs.
+    """The settings for running VMs and for fencing on this node.
 
-    `proofs`: the accepted kinds of proof. `agents`: the nodes that this node can fence. `parallel_starts`: how many VMs may
-    start on a node at once. `weak`: why this node's watchdog may pause together with the node. `weak_watchdogs`: the
-    administrator knows that such nodes exist and accepts their watchdogs as proof anyway.
+    - `hypervisor`: True if the node has a hypervisor.
+    - `capacity`: the capacity that the node offers to VMs; None if no VMs may be placed on the node.
+    - `proofs`: the accepted kinds of proof that a lost node runs nothing.
+    - `agents`: the nodes that this node can fence.
+    - `parallel_starts`: how many VMs may start on a node at once.
+    - `weak`: why this node's watchdog may pause together with the node, or ''.
+    - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     """
 
     hypervisor: bool = False
@@ -181,10 +196,12 @@ class Care:
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """Everything that a Core knows before the first event.
+    """The configuration that a Core is given before the first event.
 
-    `boot`: the kernel's boot id. `incarnation`: a nonce of this process. Together they distinguish a restarted daemon from a
-    rebooted node (CPG shows the same pid after a partition heals). `cloud` None: no address follows the master.
+    - `boot`: the kernel's boot id.
+    - `incarnation`: a nonce that identifies this process. Together with `boot`, it distinguishes a restarted daemon from a
+      rebooted node. CPG's events are not enough for that: CPG shows the same pid after a partition heals.
+    - `cloud`: the cloud IP, which follows the master; None if the cluster has no cloud IP.
     """
 
     me: NodeId
@@ -200,6 +217,6 @@ class Config:
     """Names and values of the settings that other members rely on. Settings with their default value may be missing."""
     serving: Serving = Serving()
     pid: int = 0
-    """The id of this process. It distinguishes its Hello from a copy that another process repeats. 0: unknown."""
+    """The id of this process; 0 if unknown. It distinguishes this daemon's Hello from a copy that another process replays."""
     protocol: int = PROTOCOL
-    """The highest protocol level that this version knows. Only simulated nodes have a different value."""
+    """The highest protocol level that this version supports. Only simulated nodes have a different value."""

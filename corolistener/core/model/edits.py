@@ -1,4 +1,4 @@
-"""Changes of corosync.conf that an operator or the master requests: the contents of `Proposed` and of a rewrite."""
+"""Changes of corosync.conf, requested by an operator (in a `Proposed` message) or by the master itself."""
 
 from dataclasses import dataclass
 
@@ -14,14 +14,14 @@ class PushText:
 
 @dataclass(frozen=True, slots=True)
 class RevertTo:
-    """Restore the kept file `corosync.conf.VERSION`, under a new version."""
+    """Restore the backup `corosync.conf.VERSION`, with a new config_version."""
 
     version: int
 
 
 @dataclass(frozen=True, slots=True)
 class AddNode:
-    """Add a node to the nodelist. Id 0: the lowest free id from 2 is used."""
+    """Add a node to the nodelist. If `id` is 0, the node gets the lowest free id, starting at 2."""
 
     address: str
     id: NodeId = NodeId(0)

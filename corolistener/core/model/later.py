@@ -14,7 +14,7 @@ Later = tuple[tuple[str, str], ...]
 
 @dataclass(frozen=True, slots=True)
 class Extra:
-    """A row of a kind that this version does not know. `text` '' removes the row from the ledger."""
+    """A row of a kind that this version does not know. An empty `text` removes the row from the ledger."""
 
     kind: str
     key: str
@@ -22,8 +22,8 @@ class Extra:
 
 
 class OpenEnum(Enum):
-    """An enum whose values other members may send. An unknown value becomes a member of its own: it equals no known member, and
-    it is sent on unchanged."""
+    """An enum that accepts unknown values, which newer daemons may send. Each unknown value becomes a new enum member that
+    differs from all known members and is forwarded unchanged."""
 
     @classmethod
     def _missing_(cls, value: object) -> Self | None:

@@ -4,8 +4,8 @@ A new version needs the next level if it writes something that older daemons can
 constant `..._SINCE` here, and writes the new data only if the level of the view is at least that constant (`Group.level`)."""
 
 FIRST = 1
-"""The level of a daemon that does not report one."""
+"""The protocol level that is assumed for a daemon that reports no level."""
 PROTOCOL = 2
-"""The highest level that this version knows."""
+"""The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/speech)."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Memo:
-    """The inputs for which a piece of work was last done. They must be values that are not changed in place."""
+    """Stores the inputs of a computation's last run, to detect changes. The inputs must not be modified in place."""
 
     inputs: object = None
 

@@ -16,10 +16,11 @@ from corolistener.ids import VmName
 KEY = "needs"
 """The key in `Vm.later` under which the needs are stored."""
 CPU_KEY = "cpu"
-"""The key in `Vm.later` for the CPU of the running instance. Only a live migration needs that CPU: with libvirt's `host-model`,
-a start uses the CPU of the node."""
+"""The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
+libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
 OWN = "its"
-"""The kind of need that only the VM's own node meets, such as `its firmware variables`. A live migration transfers the data."""
+"""The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
+copies this data to the destination."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Maximum number of needs of a VM, and maximum length of a need in characters. Further or longer needs are ignored, so a start
 of the VM may fail."""
@@ -43,12 +44,12 @@ def _read(later: Later, key: str = KEY) -> frozenset[str]:
 
 
 def free_name(name: VmName) -> str:
-    """Return the need that no other VM on the node has this name. Every VM has this need; the master checks it per node."""
+    """Return the need "no other VM on the node has this name". Every VM has this need; the master checks it per node."""
     return f"name {name}"
 
 
 def needs_of(vm: Vm) -> frozenset[str]:
-    """Return the needs of a VM; none if its node has not reported them in a form that this version knows."""
+    """Return the needs of a VM. The set is empty if the VM's node reported no needs in a format that this version reads."""
     return _read(vm.later) if vm.later else frozenset()
 
 
@@ -67,12 +68,14 @@ def live_needs(vm: Vm) -> frozenset[str]:
 
 @lru_cache(maxsize=1 << 14)
 def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
-    """Return those needs that a node does not have if it reports `lacks`. No other node has the things of kind OWN."""
+    """Return the `needs` that are not met by a node that reports `lacks`. Needs of kind OWN are always returned, because only
+    the VM's current node meets them."""
     return frozenset(each for each in needs if each in lacks or _kind(each) in lacks or _kind(each) == OWN)
 
 
 def bounded(lacks: Iterable[str]) -> frozenset[str]:
-    """Return the lacking needs to report, or only their kinds if there are too many. A kind stands for all its needs."""
+    """Return the unmet needs that a node reports. If there are too many, return only their kinds: a reported kind means that
+    the node meets no need of that kind."""
     found = frozenset(lacks)
     return found if len(found) <= LACKS_MOST else frozenset(map(_kind, found))
 

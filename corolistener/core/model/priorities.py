@@ -14,7 +14,8 @@ def rank(entries: Iterable[NodeEntry]) -> tuple[NodeEntry, ...]:
 def swapped(entries: Iterable[NodeEntry], master: NodeId) -> tuple[tuple[NodeId, int], ...]:
     """Return the priorities that change when `master` swaps its priority with the highest one; () if none change.
 
-    The administrator's numbers stay the same. Nothing changes if `master` already has the highest priority.
+    The swap only exchanges numbers that the administrator chose; it creates no new number. Nothing changes if `master` already
+    has the highest priority.
     """
     ranked = rank(entries)
     own = next((entry for entry in ranked if entry.id == master), None)

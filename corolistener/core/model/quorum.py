@@ -34,11 +34,13 @@ class Whole:
         return 2 * (self.of(nodes) + more) > self.all + self.device
 
     def kept(self, nodes: Collection[NodeId]) -> bool:
-        """Return whether these nodes have more than half of the nodes' votes. The device does not count: it has no disk."""
+        """Return whether `nodes` have more than half of all node votes. The quorum device is ignored, because it cannot store
+        the ledger."""
         return 2 * self.of(nodes) > self.all
 
     def met(self, nodes: Collection[NodeId]) -> bool:
-        """Return whether every majority of the nodes' votes has one of these nodes. Half of the votes is enough."""
+        """Return whether every majority of nodes includes one of `nodes`. This is so if `nodes` have at least half of the
+        votes."""
         return 2 * self.of(nodes) >= self.all
 
     def of(self, nodes: Collection[NodeId]) -> int:
@@ -53,14 +55,16 @@ class Whole:
 def wholes(
     lists: Iterable[tuple[NodeEntry, ...]], known: Collection[frozenset[NodeId]], votes: Mapping[NodeId, int], device: int
 ) -> tuple[Whole, ...]:
-    """Return every list of nodes of which a majority is required. `votes`: votes of nodes that no list names; default 1.
+    """Return the node lists that quorum is checked against: a quorum needs a majority of each list.
 
-    While the nodelist changes, a majority of both the list in force and the list on this node's disk is required. It shares a
-    node with every majority of either list. Nodes that only the ledger knows are added to both.
+    - `lists`: the nodelist in force and the nodelist on this node's disk. They differ while the nodelist changes. A majority of
+      both lists shares a node with every majority of either list. Nodes that appear only in the ledger are added to both.
+    - `known`: the nodes in the ledger now, and the nodes in the ledger when it was last fully committed.
+    - `votes`: the votes of nodes that are in no nodelist; the default is 1.
 
-    The nodes of the ledger (`known`: now, and when all of it was last committed) are also lists of their own. Otherwise nodes
-    added while others are away could be a majority without any node that has the committed data. Such a list is left out if it
-    changes nothing, for example after one node was added.
+    Each set in `known` is also returned as a separate list. Otherwise, nodes that were added while other nodes were away could
+    form a majority in which no node has the committed data. Such a list is omitted if it is redundant, for example after a
+    single node was added.
     """
     entries = [{entry.id: entry.votes for entry in listed} for listed in lists]
     every = {node: votes.get(node, 1) for nodes in known for node in nodes}
@@ -70,7 +74,7 @@ def wholes(
     found = [Whole.of_votes(ledger | listed, device) for listed in entries]
     alone = [Whole.of_votes({node: every[node] for node in nodes}, device) for nodes in known if nodes]
     apart = [each for each in alone if not all(_meet(whole, each) for whole in found)]
-    # The device must have fewer votes than these nodes together.
+    # In each additional list, the quorum device must have fewer votes than all nodes of the list together.
     return tuple(dict.fromkeys([*found, *(Whole(each.votes, min(device, each.all - 1)) for each in apart)]))
 
 
@@ -83,8 +87,13 @@ def _meet(whole: Whole, part: Whole) -> bool:
 
 @dataclass(slots=True)
 class Quorum:
-    """The last report of votequorum. `said`: the ring is quorate. `quorate`: `said`, and these members have a majority of all
-    votes. `offered`: the votes that the device could cast. `wholes`: see the function; empty if no nodelist is known."""
+    """The last report of votequorum, and the quorum state derived from it.
+
+    - `said`: True if votequorum reports that the ring is quorate.
+    - `quorate`: True if `said` is True and the nodes of the ring have a majority of all votes.
+    - `offered`: the votes that the quorum device could cast.
+    - `wholes`: the node lists of which a majority is required (see the function `wholes`); empty if no nodelist is known.
+    """
 
     ring: RingId = NO_RING
     quorate: bool = False
@@ -95,7 +104,7 @@ class Quorum:
     own: int = 0
     """The number of votes that this corosync expects. `expected` is the highest such number among the members."""
     exclusive: bool = True
-    """Two partitions can never both be quorate. False only for two_node with two nodes."""
+    """True if at most one partition can be quorate. False only in a cluster of two nodes with the option two_node."""
     said: bool = False
     two_node: bool = False
     offered: int = 0
@@ -104,17 +113,19 @@ class Quorum:
     """The inputs from which `wholes` was computed."""
 
     def holds(self, nodes: Iterable[NodeId]) -> bool:
-        """Return whether these nodes, with the device if it votes for us, have quorum and exclude all other partitions."""
+        """Return whether `nodes` have quorum, and a majority that rules out another quorate partition (see `most`). The quorum
+        device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
         return bool(self.needed) and self._of(nodes) + self.device >= self.needed and self.most(nodes, self.device)
 
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
-        """Return whether these nodes have quorum without the device. Then every primary view had at least one of them."""
+        """Return whether `nodes` have quorum without the quorum device. If so, every primary view included one of `nodes`."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
         return bool(self.needed) and self._of(nodes) >= self.needed and self.most(nodes, 0)
 
     def most(self, nodes: Collection[NodeId], device: int) -> bool:
-        """Return whether these nodes, with `device` votes of the device, exclude all others. Always True for two_node."""
+        """Return whether `nodes`, plus `device` votes of the quorum device, have a majority of every node list, so that no
+        other partition can have a majority. Always True for two_node."""
         return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
 
     def _of(self, nodes: Iterable[NodeId]) -> int:

@@ -20,7 +20,7 @@ class Pause(Enum):
     USER = "user"
     """The VM's user suspended the instance and wants it to stay suspended."""
     NODE = "node"
-    """This node suspended the instance, because the node had no lease and no other node knew the VM."""
+    """This node suspended the instance, because this node had no lease and the VM was unknown to the other nodes."""
     BUSY = "busy"
     """The hypervisor works on the instance (migration, dump, save, snapshot) and may resume it by itself."""
     STARTING = "starting"
@@ -40,11 +40,18 @@ class VmState(OpenEnum):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """An instance on the sender. `state` None: in doubt. `generation`: the generation that it was started in, 0 if unknown.
-    `rogue`: a rogue instance, started outside our control although the VM belongs elsewhere. `stuck`: why it did not migrate.
-    `unmanaged`: why the sender would not adopt it, or ''. `let_go`: its own metadata is the reason. `pause`: the `Pause` value,
-    if known; a newer member may send an unknown one. `unkept`: why the sender cannot store its definition, without which no
-    other node can start it. `immovable`: why its hypervisor would refuse to migrate it, and what to do about that."""
+    """A member's report about one VM instance on its node.
+
+    - `state`: the state of the instance; None if the state is uncertain.
+    - `generation`: the generation in which the instance was started; 0 if unknown.
+    - `rogue`: True if the instance was started outside the cluster's control, although the VM belongs on another node.
+    - `stuck`: why the instance was not migrated.
+    - `unmanaged`: why the member would not adopt the instance, or ''.
+    - `let_go`: True if the instance is unmanaged because of its own metadata.
+    - `pause`: why the instance is suspended, as a `Pause` value, if known. A newer daemon may send an unknown value.
+    - `unkept`: why the member cannot store the VM's definition. Other nodes need the definition to start the VM.
+    - `immovable`: why the hypervisor would refuse to migrate the instance, and how to correct that.
+    """
 
     vm: Vm
     state: VmState | None
@@ -60,10 +67,13 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """A VM that the sender cannot keep running, or cannot move off while it is in maintenance, and why.
+    """A report that the sender cannot keep a VM running, or cannot move the VM away during maintenance.
 
-    `given_up`: the generation in which the sender has stopped trying. `elsewhere`: the generation in which it keeps the
-    instance and continues to try, but another node should take the VM."""
+    - `why`: the reason.
+    - `given_up`: the generation of the VM in which the sender has stopped retrying.
+    - `elsewhere`: the generation in which another node should take the VM. Until then, the sender keeps the instance and
+      continues to retry.
+    """
 
     name: VmName
     why: str = ""
@@ -73,15 +83,21 @@ class Trouble:
 
 @dataclass(frozen=True)
 class Inventory:
-    """The VMs of the sender: `instances`, the VMs that their users shut down (`ended`), and the VMs that it could
-    not keep running (`troubles`).
+    """A member's report about all VMs on its node.
 
-    VMs that do not run: `dormant` are VMs of the ledger that are defined on the sender. `undefined` belong there, but a user
-    removed the definition. `blocked`: the name is used there by the definition of another VM, with this UUID. `saved`: VMs that
-    belong there, whose newest memory is saved there.
+    - `instances`: the VM instances on the node.
+    - `ended`: the VMs that their users shut down.
+    - `troubles`: the VMs that the node could not keep running.
+    - `complete`: False if the node may have more instances, for example because the hypervisor does not answer.
+    - `at`: the member's ledger version at the time of the report, if the ledger was open. An inventory in a Hello is older than
+      the term that begins after that Hello.
 
-    `complete` False: there may be more instances, for example because the hypervisor does not answer. `at`: the sender's ledger
-    version at that time, if its ledger was open. An inventory in a Hello is older than the term that begins after it.
+    The other fields list VMs that do not run:
+
+    - `dormant`: VMs of the ledger that are defined on the node.
+    - `undefined`: VMs that belong on the node, but whose definition a user has removed.
+    - `blocked`: VMs whose name is taken by another VM's definition on the node, each with the UUID of that other VM.
+    - `saved`: VMs that belong on the node and whose newest memory image is saved there.
     """
 
     instances: tuple[Report, ...] = ()

@@ -18,9 +18,12 @@ NOBODY = NodeId(0)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Version:
-    """A position in the history of the ledger. `seq`: the sequence of the ring. `term`: the term, counted within that ring.
+    """A position in the history of the ledger.
 
-    `opener`: the incarnation that opened the term. It distinguishes terms of different partitions that have the same number.
+    - `seq`: the sequence number of the ring.
+    - `term`: the number of the term within that ring.
+    - `opener`: the incarnation of the daemon that opened the term. It distinguishes terms that were opened with the same number
+      in different partitions.
     """
 
     seq: int = 0
@@ -39,12 +42,15 @@ def same_term(one: Version, other: Version) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """`vm` belongs on `node`. `generation` increases whenever the VM must be started anew.
+    """A ledger row that assigns `vm` to `node`.
 
-    `to`: the destination while the VM moves, else NOBODY. Until the move has ended, the VM counts as on both nodes. `live`: it
-    is migrated live, not shut down first. `on` False: its user shut it down, so it need not run. `frozen`: why nothing is
-    decided about it, or ''. `tried`: nodes that could not keep it running since an operator last requested it. `asked`: the
-    destination must report once more whether anything of the VM arrived there (core/recovery/migration).
+    - `generation`: a counter that increases whenever the VM must be started again.
+    - `to`: the destination while the VM moves, else NOBODY. Until the move ends, the VM counts as being on both nodes.
+    - `live`: True if the move is a live migration, False if the VM is shut down first.
+    - `on`: True if the VM should run, False if its user shut it down.
+    - `frozen`: why all decisions about the VM are blocked, or ''.
+    - `tried`: the nodes that failed to keep the VM running since an operator last requested a start or a move.
+    - `asked`: True if the destination must report again whether any part of the VM arrived there (core/recovery/migration).
     """
 
     vm: Vm
@@ -60,7 +66,8 @@ class Placed:
 
     @property
     def relocatable(self) -> bool:
-        """True if the VM must be relocated if its node is lost. If it was moving, `migration.ended` first ends the move."""
+        """True if the VM must be relocated when its node is lost. False for a moving VM, until `migration.ended` has ended the
+        move."""
         return self.on and not self.frozen and not self.to
 
     @property
@@ -71,11 +78,12 @@ class Placed:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A node's announcement: its boot id, and the times after which it has suspended all VMs, or is reset, once it is lost.
+    """A node's announcement: its boot id and its timeouts. If the node is lost, the timeouts determine by when it has suspended
+    all its VMs or has been reset.
 
-    `watchdog_ms`: the timeout of its armed watchdog, as read back from the device; 0 if none is armed. `weak`: why the watchdog
-    may pause together with the node (the node is a virtual machine, or the watchdog is software), or ''. `stop_ms`: how long
-    its service may run after its lease, because nothing can kill it; 0 if `grace_ms` is enough.
+    - `watchdog_ms`: the timeout of the node's watchdog, as read back from the device; 0 if no watchdog is armed.
+    - `weak`: why the watchdog may pause together with the node (a virtual machine, or a software watchdog), or ''.
+    - `stop_ms`: how long a service that cannot be killed may still run after the node's lease ends; 0 if `grace_ms` is enough.
     """
 
     node: NodeId
@@ -101,9 +109,12 @@ class Proven:
 
 @dataclass(frozen=True, slots=True)
 class Maintenance:
-    """A node in maintenance: it gets no VMs. `drained`: its VMs are moved to other nodes. `by`: who requested it.
+    """A ledger row for a node in maintenance. No VMs are placed on such a node.
 
-    `incarnation`: the maintenance ends when the node is back as another process; '': when an operator ends it.
+    - `drained`: True if the node's VMs must be moved to other nodes.
+    - `by`: who requested the maintenance.
+    - `incarnation`: if set, the maintenance ends when the node returns with a different daemon process. If '', the maintenance
+      lasts until an operator ends it.
     """
 
     node: NodeId
@@ -124,9 +135,15 @@ class Panic:
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """A change of the ledger, or its whole content. A row replaces the row of the same VM or node. `voided`: nodes whose proofs
-    are removed. `recalled`: nodes whose maintenance ends. `calm`: ends a panic. `dismissed`: nodes whose rows are all removed.
-    `cluster`: the owner of the ledger, set from the first term on. `extras`: rows of kinds that only later versions know."""
+    """A change of the ledger, or the ledger's whole content. Each row replaces the existing row of the same VM or node.
+
+    - `voided`: the nodes whose proofs are removed.
+    - `recalled`: the nodes whose maintenance ends.
+    - `calm`: True if the change ends a panic.
+    - `dismissed`: the nodes whose announcement, proof and maintenance rows are removed.
+    - `cluster`: the id of the cluster that owns the ledger, which is set in the first term.
+    - `extras`: rows of kinds that only later versions support.
+    """
 
     placed: tuple[Placed, ...] = ()
     known: tuple[Known, ...] = ()
@@ -156,7 +173,7 @@ class Rows:
             gone = (gone | set(rows.forgotten)) - {each.vm.name for each in rows.placed}
             voided = (voided | set(rows.voided)) - {each.node for each in rows.proven}
             recalled = (recalled | set(rows.recalled)) - {each.node for each in rows.maintenance}
-            dismissed |= set(rows.dismissed)  # even if it is known again: its old proofs and maintenance must be removed
+            dismissed |= set(rows.dismissed)  # a node stays here even if it is added again, to remove its old rows
             calm = rows.calm or (calm and rows.panic is None)
             extras |= {(each.kind, each.key): each for each in rows.extras}
         return replace(
@@ -175,13 +192,19 @@ EMPTY = Rows()
 
 @dataclass(slots=True)
 class Ledger:
-    """The content of the ledger; its version is stored separately. `cluster`: an id that is created with the very first term,
-    '' before. It identifies the ledger even if two clusters have the same name. `owned`: the ledger has had a change, which
-    requires a committed first term. Before that, the few nodes that stored the first term may be lost, and the others open
-    another one.
+    """The content of the ledger. The version is stored separately.
 
-    `at`, `frozen`, `moving` and `names` are indices: the VMs that each node may hold in memory, the frozen VMs, the moving VMs,
-    and VM names by UUID. `orders`: how many VMs have each start order.
+    - `cluster`: an id that is created in the very first term; '' before that. It distinguishes the ledgers of two clusters that
+      have the same name.
+    - `owned`: True once the ledger has had a change, which requires a committed first term. Until then, `cluster` is not final:
+      if the few nodes that stored the first term are lost, the other nodes open a new first term.
+
+    These fields are indexes of the placements:
+
+    - `at`: for each node, the VMs that the node may hold in memory.
+    - `frozen`, `moving`: the names of the frozen VMs and of the moving VMs.
+    - `names`: the VM names by UUID.
+    - `orders`: the number of VMs with each start order.
     """
 
     placements: dict[VmName, Placed] = field(default_factory=dict)
@@ -199,7 +222,7 @@ class Ledger:
     names: dict[str, VmName] = field(default_factory=dict, compare=False)
 
     def row_of(self, vm: Vm) -> Placed | None:
-        """Return the row with this VM's UUID, even if the name differs. If a UUID is unknown, return the row with its name."""
+        """Return the row with this VM's UUID, even if the name differs. If either UUID is unknown, match by name."""
         row = self.placements.get(vm.name)
         if row is not None and row.vm.is_same(vm.uuid):
             return row

@@ -8,8 +8,8 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True, order=True)
 class RingId:
-    """corosync's id of one membership: sequence and representative. Only this id relates events of CPG to events of quorum.
-    `seq` never decreases from one primary view to the next, because any two quorate rings share a node."""
+    """corosync's id of one ring: sequence number and representative. It is the only link between CPG and quorum events. `seq`
+    never decreases from one primary view to the next, because any two quorate rings share a node."""
 
     seq: int
     node: NodeId
@@ -42,7 +42,11 @@ class Arrival:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The agreed membership of a ring. `members`: ranked, the candidate for master first. `nodes`: the nodelist."""
+    """The agreed membership of a ring.
+
+    - `members`: the members in order of rank. The first is the candidate for master.
+    - `nodes`: the nodelist.
+    """
 
     ring: RingId
     quorate: bool

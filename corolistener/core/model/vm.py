@@ -8,12 +8,16 @@ from corolistener.ids import NodeId, VmName
 
 @dataclass(frozen=True, slots=True)
 class Vm:
-    """A VM as the planner sees it. VMs with a higher `priority` are placed first. VMs with a lower `start_order` start first.
+    """The properties of a VM that the planner uses.
 
-    Its node must reach all `storages`. It must be on the same node as all other VMs of the groups in `together`, and on another
-    node than all other VMs of the groups in `apart`. `nodes`: where it may run, None for any node. `definition`: the SHA-256 of
-    the text that a hypervisor starts it from. `uuid`: its identity, '' if unknown. Its name is not its identity (safety.md,
-    rule 9).
+    - `priority`: VMs with a higher priority are placed first.
+    - `start_order`: VMs with a lower start order start first.
+    - `storages`: the storages that the VM's node must reach.
+    - `together`: the VM's affinity groups. All VMs of such a group must run on the same node.
+    - `apart`: the VM's anti-affinity groups. The VMs of such a group must run on different nodes.
+    - `nodes`: the nodes on which the VM may run; None allows every node.
+    - `definition`: the SHA-256 of the text from which a hypervisor starts the VM.
+    - `uuid`: the VM's UUID; '' if unknown. A VM is identified by its UUID, not by its name (safety.md, rule 9).
     """
 
     name: VmName
@@ -36,9 +40,11 @@ class Vm:
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """The capacity of a member that may get VMs. It keeps `reserved_memory_percent` for itself. `vm_limit` None: no limit.
+    """The capacity that a member offers to VMs.
 
-    `lacks`: the needs of VMs in the ledger that the node does not meet (core/model/needs).
+    - `reserved_memory_percent`: the share of the memory that is reserved for the node itself.
+    - `vm_limit`: the maximum number of VMs on the node; None if there is no limit.
+    - `lacks`: the needs of the ledger's VMs that the node does not meet (core/model/needs).
     """
 
     node: NodeId

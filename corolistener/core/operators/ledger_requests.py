@@ -1,6 +1,7 @@
 """Operator requests that change the ledger as a whole: `fence --confirm`, `panic`, `recover`, `recover --ledger`.
 
-They need no master: every member keeps them until one can carry them out. They are answered when the change is committed.
+These requests are accepted even if there is no master: every member stores a request until it can be executed. The operator
+gets the answer when the ledger change is committed.
 """
 
 from collections.abc import Iterable
@@ -18,7 +19,8 @@ from corolistener.core.protocol.messages import Alarm, Confirm, OpenLedger
 from corolistener.ids import Instant, NodeId
 
 WAIT_MS = 10_000
-"""After this time a request is answered with `pending`. It stays valid: without quorum the ledger does not change."""
+"""How long to wait for the commit before a request is answered with `pending`. The request stays valid after that answer,
+because the commit may only be delayed by a missing quorum."""
 
 
 def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
@@ -61,7 +63,7 @@ def _against_opening(s: OperatorsScope) -> str:
 
 
 def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
-    """Answer the requests that are committed or have waited long enough. Return the deadlines of the others."""
+    """Answer the requests that are committed or have timed out. Return the deadlines of the remaining requests."""
     for each in tuple(s.requests.uncommitted):
         committed = _applied(s, each.event) and replication.committed(s) >= s.replica.version.index
         if committed or now >= each.until:
@@ -72,7 +74,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
 
 
 def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
-    """Return whether this node's ledger is as the request wants it."""
+    """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
             return node not in proofs.owed(s) or s.replica.ledger.proven(node) is not None

@@ -84,7 +84,11 @@ def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant)
 
 
 def _sleeps(s: OperatorsScope, order: StartOrder) -> bool:
-    """Return whether the VM's user suspended it. All members know this from its node's report, and its node resumes it."""
+    """Return whether the start request is for a VM that its user has suspended.
+
+    The VM's node handles such a request by resuming the VM. All members get the same result, because they use that node's
+    report.
+    """
     row = s.replica.ledger.placements.get(order.name)
     if row is None or not row.on or row.frozen or order.node not in (NodeId(0), row.node):
         return False
@@ -125,7 +129,7 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 
 
 def next_rows(s: OperatorsScope) -> Rows:
-    """Return the ledger change of the next queued request. Requests before it that change nothing are answered too."""
+    """Answer queued requests in order until a request changes the ledger, and return that change."""
     while s.requests.queue:
         sender, message = s.requests.queue.pop(0)
         try:
@@ -270,7 +274,7 @@ def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if order.leaving and peer is None:
-        return EMPTY  # the node has left; if it only restarts its daemon, maintenance would never end
+        return EMPTY  # the node has already left. If its daemon is only restarting, maintenance that is set now would never end
     if not order.on:
         if node not in s.replica.ledger.maintenance:
             raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")
@@ -304,7 +308,10 @@ def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
 
 
 def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
-    """Drop the maintenance requests of leaving nodes, which resend them. A node's next process must not inherit a request."""
+    """Drop the queued maintenance requests of leaving nodes, so that such a request is not applied to a restarted daemon.
+
+    A node that is still leaving sends its request again.
+    """
     s.requests.queue = [
         each for each in s.requests.queue if not (isinstance(each[1].order, MaintenanceOrder) and each[1].order.leaving)
     ]

@@ -21,9 +21,11 @@ class Uncommitted:
 
 @dataclass(slots=True)
 class PendingRequests:
-    """`asked`: requests made at this node. `queue`: requests for the master, with their senders.
+    """The operator requests in progress.
 
-    `edits`: changes of VM policies that this node is writing, with the sender and number of each request.
+    - `asked`: the unanswered requests that were made at this node.
+    - `queue`: the requests that this node must handle as master, with their senders.
+    - `edits`: the changes of VM policies that this node is writing, with the sender and number of each request.
     """
 
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))

@@ -2,8 +2,8 @@
 
 Memory is never overcommitted: if a VM does not get the memory it was promised, other VMs on the node fail too. CPUs are
 overcommitted, because VMs rarely need all of their CPUs at once, and after a failure a slow VM is better than a stopped one.
-The limit is 16 times the node's CPUs by default, as in OpenStack's scheduler for years. Ordinary hosting stays below it, and it
-still prevents a small node with much memory from getting all VMs."""
+The limit is 16 times the node's CPUs by default, which was the default of OpenStack's scheduler for years. Ordinary hosting
+stays below this limit, but the limit prevents a node with few CPUs and a lot of memory from getting all VMs."""
 
 from bisect import bisect_right, insort
 from collections import Counter
@@ -23,8 +23,11 @@ Check = tuple[Callable[[Any, Room], str | None], Any, Obstacle]
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """VMs that are placed together on one node, or not at all. `wants`: for each constraint that excludes nodes, its index and
-    the requirement of the VMs. `joined`: the running VM that they must join, or ''."""
+    """VMs that are placed together on one node, or not at all.
+
+    - `wants`: one pair for each constraint that applies: the index in `CONSTRAINTS`, and what the VMs require of a node.
+    - `joined`: the name of a running VM whose node the unit must share, or ''.
+    """
 
     vms: tuple[Vm, ...]
     names: tuple[VmName, ...]
@@ -51,7 +54,7 @@ class Account:
         self._refused: dict[Hashable, tuple[Refusal, ...]] = {}
 
     def hold(self, there: Sequence[tuple[Vm, NodeId]]) -> None:
-        """Record VMs with their nodes. Must not be called after the first `place`."""
+        """Account for VMs that are already on nodes. Must be called before the first call of `place`."""
         for vm, node in there:
             if (room := self._rooms.get(node)) is not None:
                 room.take(vm.memory_kib, vm.cpus, 1)
@@ -73,9 +76,13 @@ class Account:
         )
 
     def place(self, unit: Unit) -> tuple[Room | None, tuple[Refusal, ...]]:
-        """Place a unit. Return the fitting node with most free memory, or None, and why nodes with more memory did not fit."""
+        """Place a unit on the suitable node with the most free memory.
+
+        Return that node (None if no node is suitable), and the reasons why the nodes tried before it were rejected.
+        """
         order = self._order = self._order or sorted(self._rooms.values(), key=_freest)
-        # Units that have equal requirements and fit the memory of equally many nodes get equal refusals until a unit is placed.
+        # Cache key for refusals: the number of nodes with enough free memory for the unit, and the unit's requirements.
+        # Units with the same key are refused for the same reasons until some unit is placed.
         # Without this cache, a full cluster would check each node for each VM.
         shape = bisect_right(order, (-unit.memory_kib, UNLIMITED), key=_freest), unit.wants
         if (known := self._refused.get(shape)) is not None:
@@ -94,7 +101,7 @@ class Account:
         return None, self._refused[shape]
 
     def obstacles(self, unit: Unit) -> list[tuple[Room, tuple[Obstacle, str] | None]]:
-        """Return each node, by id, with its first obstacle for this unit and the subject of that obstacle."""
+        """Return all nodes, sorted by id, each with the first (obstacle, subject) that excludes the unit, or with None."""
         checks = self._checks(unit)
         return [(self._rooms[node], _obstacle(checks, unit.memory_kib, self._rooms[node])) for node in sorted(self._rooms)]
 

@@ -8,7 +8,7 @@ from corolistener.ids import NodeId
 
 
 def chosen(out: Out, placement: Placement, cause: str) -> NodeId:
-    """Log a placement that is carried out, and return its node. `cause`: node-lost, drain, given-up or ordered."""
+    """Log why a VM is placed on a node, and return that node. `cause`: node-lost, drain, given-up or ordered."""
     if (grounds := placement.reason) is not None:
         out.note(
             NoteCode.VM_CHOSEN,

@@ -20,7 +20,7 @@ W = TypeVar("W", bound=Hashable)
 
 @dataclass(slots=True)
 class Room:
-    """Free capacity of a node. A value is negative if the node has more than its limit."""
+    """Free capacity of a node. A value is negative if the node's VMs exceed the limit."""
 
     node: NodeId
     memory_kib: int
@@ -45,15 +45,17 @@ class Constraint(ABC, Generic[W]):
         """Create the constraint for one plan. `nodes`: all nodes of the plan."""
 
     def hold(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
-        """Record VMs with their nodes: they were there before, or this plan has placed them."""
+        """Record which nodes these VMs are on. Called for existing placements and for placements made by this plan."""
 
     @abstractmethod
     def wants(self, vms: Sequence[Vm]) -> W:
-        """Return the VMs' requirement for a node; a false value if every node fits. Equal values exclude the same nodes."""
+        """Return what the VMs require of a node, or a falsy value if every node fits. Equal results must exclude the same
+        nodes."""
 
     @abstractmethod
     def excludes(self, wants: W, room: Room) -> str | None:
-        """Return None if the node fits. Else return the storage, need, VM or group that excludes it, or ''."""
+        """Return None if the node fits. Otherwise return the name of the storage, need, VM or group that excludes the node, or
+        '' if there is nothing to name."""
 
 
 class Contradiction(Constraint[str]):
@@ -147,7 +149,7 @@ class Together(Constraint[tuple[tuple[VmName, NodeId], ...]]):
 
 
 class Apart(Constraint[tuple[str, ...]]):
-    """No two VMs of a group `apart` may be on one node."""
+    """VMs of the same `apart` group must be on different nodes."""
 
     obstacle = Obstacle.APART
 

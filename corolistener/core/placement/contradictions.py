@@ -15,8 +15,11 @@ from corolistener.ids import NodeId, VmName
 
 
 def objection(s: LedgerScope, order: PolicyOrder) -> str:
-    """Return why the VM could not run with this change, '' if it could. An existing contradiction does not cause a refusal,
-    because its VMs must be corrected one after the other."""
+    """Return why the VM could never run after this policy change; '' if the change is acceptable.
+
+    If the VM's policy was already contradictory, the change is accepted, because an operator can correct the VMs involved only
+    one at a time.
+    """
     rows = s.replica.ledger.placements
     vms = {name: row.vm for name, row in rows.items() if row.on or name == order.name}
     before = vms.setdefault(order.name, Vm(order.name, 0))

@@ -22,7 +22,8 @@ NONE: frozenset[str] = frozenset()
 
 
 def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False) -> list[Capacity]:
-    """Return the members that may get VMs now, except those in `without`. `maintained`: also those in maintenance."""
+    """Return the members that may get VMs now, except those in `without`. Members in maintenance are included only if
+    `maintained` is True."""
     found = []
     for node in s.group.present:
         peer = s.group.peers[node]
@@ -39,7 +40,8 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
 
 
 def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
-    """Return a name need for each VM in the ledger whose name is used by another VM (running or defined) on this member."""
+    """Return the name conflicts on a member, as unmet needs (`needs.free_name`). A VM of the ledger has a conflict if a
+    different VM with the same name runs or is defined on the member."""
     rows = s.replica.ledger.placements
     running = (each.vm for each in said.instances)
     taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
@@ -56,7 +58,8 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
 
 
 def _leaves(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether this node is drained or lost. Its VMs then do not bind the other VMs of their groups to the node."""
+    """Return whether `node` is drained or lost. The `together` groups of its VMs are then ignored, so that the other VMs of
+    these groups can be placed elsewhere."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
 
@@ -64,7 +67,7 @@ def _leaves(s: LedgerScope, node: NodeId) -> bool:
 def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
     """Plan nodes for these VMs, as if they were on no node now. Nodes in `without` are excluded.
 
-    `live`: the VMs leave their nodes by a live migration. Then a VM for which this is impossible is owed, too.
+    If `live` is True, plan live migrations. A VM that cannot be migrated live is then also listed in `Plan.owed`.
     """
     stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
     vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
@@ -92,18 +95,21 @@ def immovable(s: LedgerScope, row: Placed) -> str:
 
 
 def leaving(s: LedgerScope, row: Placed) -> Vm:
-    """Return the VM as the planner must see it for a live migration, which has different needs than a start. A VM that does not
-    run is started on the other node."""
+    """Return the VM with its needs for a live migration, which differ from its needs for a start.
+
+    A VM that is not running is returned unchanged, because it is started on the destination instead of migrated.
+    """
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None or report.state is not VmState.RUNNING:
         return row.vm
-    # If the node that runs the VM reports that it lacks a CPU feature, libvirt cannot tell which nodes have that feature.
+    # Ignore CPU features that the VM's current node reports as missing. The VM runs there, so libvirt evidently cannot
+    # detect which nodes have these features.
     home = s.group.peers[row.node].capacity
     return needs.migrating(row.vm, needs.live_needs(row.vm) - (home.lacks if home is not None else NONE))
 
 
 def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
-    """Return why a VM cannot go to this node; '' if it can. `there`: the VM is already there, so maintenance is ignored."""
+    """Return why the VM cannot be placed on `node`, or ''. If the VM is already `there`, the node's maintenance is ignored."""
     able = [each for each in takers(s, maintained=there) if each.node == node]
     if not able:
         return f"node {node} takes no VMs now"

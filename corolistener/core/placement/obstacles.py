@@ -6,7 +6,7 @@ from enum import Enum
 
 
 class Obstacle(Enum):
-    """Why a node cannot take a VM, in order: the most lasting obstacle first. Only a node's first obstacle is reported."""
+    """The reasons why a node cannot take a VM, from most to least permanent. Only a node's first obstacle is reported."""
 
     IMMOVABLE = "immovable"
     CONTRADICTION = "together-and-apart"
@@ -39,9 +39,10 @@ WORDS = {
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """An obstacle, and how many nodes it excludes. `subject`: the storage, need, VM or group that it is about, or ''.
+    """One reason why nodes were rejected for a VM.
 
-    `nodes` 0: the obstacle is the VM itself, and it excludes every node.
+    - `nodes`: how many nodes the obstacle excludes. 0 means that the obstacle is in the VM itself and excludes every node.
+    - `subject`: the storage, need, VM or group that the obstacle refers to, or ''.
     """
 
     obstacle: Obstacle
@@ -50,8 +51,11 @@ class Refusal:
 
 
 def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
-    """Return a text that explains why no node takes a VM. Each refusal: the code (a newer daemon may send an unknown one), the
-    subject, and the number of nodes (not shown if 0)."""
+    """Return a text that explains why no node can take a VM.
+
+    Each refusal is a tuple of obstacle code, subject and number of nodes. An unknown code from a newer daemon is shown
+    unchanged. A number of 0 is omitted.
+    """
     found = []
     for code, subject, nodes in refusals:
         counted = f" ({nodes} node{'s' * (nodes > 1)})" if nodes else ""

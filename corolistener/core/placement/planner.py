@@ -6,8 +6,8 @@ the total size of its VMs. The unit is placed as a whole or not at all: on the n
 any. A VM that fits on no node stays owed, with the reasons, and is planned again with all other lost VMs when capacity changes.
 Running VMs are never moved to make room.
 
-The same function answers "what if". The lost nodes are left out of `nodes`, and their VMs are in `lost`. A drain is a plan for
-one lost node. A proof for N failures needs a plan for every set of N nodes."""
+`plan` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain is planned
+like the loss of one node. To show that the cluster survives N failures, make a plan for every set of N nodes."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -31,8 +31,10 @@ class Choice(Enum):
 class Grounds:
     """Why a VM was placed on a node.
 
-    `unit`: the VMs that were placed together, including this one. `joined`: for Choice.TOGETHER, the running VM that they must
-    be with; else ''. `left_kib`: free memory of the node afterwards. `passed`: why nodes with more free memory did not fit.
+    - `unit`: the VMs that were placed together, including this VM.
+    - `joined`: for Choice.TOGETHER, the running VM whose node the unit must share; else ''.
+    - `left_kib`: the node's free memory after the placement.
+    - `passed`: why the nodes with more free memory were rejected.
     """
 
     choice: Choice
@@ -53,8 +55,11 @@ class Placement:
 
 @dataclass(frozen=True, slots=True)
 class Owed:
-    """A VM that fits on no node. `refusals`: why its unit does not fit; empty if there are no nodes. `unit`: the VMs that must
-    be placed together, including this one."""
+    """A VM that does not fit on any node.
+
+    - `unit`: the VMs that must be placed together, including this VM.
+    - `refusals`: why the unit does not fit; empty if there are no nodes.
+    """
 
     vm: Vm
     refusals: tuple[Refusal, ...]
@@ -63,19 +68,21 @@ class Owed:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The result of a plan: every lost VM once, in the order of decision."""
+    """The result of planning. Each lost VM appears once, in `placements` or in `owed`, in the order of the decisions."""
 
     placements: tuple[Placement, ...]
     owed: tuple[Owed, ...]
 
 
 def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable[Vm]) -> Plan:
-    """Return nodes for the VMs in `lost`.
+    """Choose nodes for the VMs in `lost`.
 
-    `nodes`: only the members that may get VMs. `running`: all VMs that have their memory on a node or will have it. That
-    includes suspended and placed VMs, a migrating VM twice, and, because of their groups, VMs on nodes that may not get any.
-    Raises ValueError if a VM is lost twice, or lost and running, because it could then start twice; and if a node is given
-    twice.
+    - `nodes`: the members that may get VMs.
+    - `running`: all VMs that use or will use memory on a node, including suspended VMs and placed VMs that have not started. A
+      migrating VM is listed for both its nodes. VMs on nodes outside `nodes` are included because their groups affect the plan.
+
+    Raises ValueError if a VM is in `lost` twice, or in both `lost` and `running`, because the VM could then start twice. Also
+    raises ValueError if a node is listed twice.
     """
     nodes, lost = tuple(nodes), tuple(lost)
     vms = {vm.name: vm for vm in lost}
@@ -103,12 +110,13 @@ def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable
 
 
 def due(placed: Iterable[Placement], starting: Iterable[Placement], parallel_starts: int) -> tuple[Placement, ...]:
-    """Return the placements that may start now.
+    """Return the placements whose VMs may start now.
 
-    `placed`: VMs that do not run yet; it may include those in `starting`. A VM waits while a VM with a lower start order, on
-    any node, is placed or starting. Of the others, at most `parallel_starts` (1 or more) start on a node at once: higher
-    priority first, then larger VMs. `placed` must not have owed VMs, nor VMs whose start failed, until they are placed again: a
-    VM that cannot start must not delay others.
+    A VM waits while a VM with a lower start order is waiting or starting on any node. At most `parallel_starts` (1 or more) VMs
+    start on a node at once: higher priority first, then larger VMs.
+
+    `placed` lists the VMs that do not run yet, and can overlap with `starting`. The caller must omit VMs that have no node or
+    whose start failed, until they are placed again. Otherwise a VM that cannot start would delay other VMs.
     """
     starting = tuple(starting)
     begun = {each.vm.name for each in starting}

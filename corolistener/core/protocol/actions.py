@@ -5,7 +5,7 @@ The contract of the engine, on which every effect may rely:
 - Actions of one lane run in order; actions of different lanes run in any order. If A must precede B in another lane, the core
   waits for Finished(A) before it returns B.
 - Every action with a `ticket` ends in exactly one Finished.
-- A crash may cut an action list at any point. So each action is idempotent.
+- A crash may interrupt an action list at any point. So each action is idempotent.
 - Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety.md, rule 9).
 - If an action has `until` (ring, not_after), it is checked again immediately before the call. A superseded action is dropped
   and ends as Outcome(SUPERSEDED)."""
@@ -61,7 +61,7 @@ class HoldAddress:
 
 @dataclass(frozen=True, slots=True)
 class AnnounceAddress:
-    """Announce the cloud IP again: after a partition heals, or if another station answers for it. Lane `address`."""
+    """Announce the cloud IP again: after a partition heals, or if another machine answers for it. Lane `address`."""
 
     ticket: Ticket
     address: CloudAddress
@@ -79,7 +79,7 @@ class DropAddress:
 
 @dataclass(frozen=True, slots=True)
 class TakeLock:
-    """Create a lock file with O_EXCL. Keep an existing file if it is ours, else rename it. Lane `lock`."""
+    """Create a lock file with O_EXCL. An existing file is kept if it is ours, and renamed otherwise. Lane `lock`."""
 
     ticket: Ticket
     lock: Lock
@@ -123,7 +123,7 @@ class StartService:
 
 @dataclass(frozen=True, slots=True)
 class StopService:
-    """Stop the manager cleanly, then a primary of PostgreSQL; succeed if neither runs. Lane `service`."""
+    """Stop the manager cleanly, then the PostgreSQL primary; succeed if neither runs. Lane `service`."""
 
     ticket: Ticket
     reason: Reason
@@ -155,7 +155,7 @@ class PrepareConfig:
 
 @dataclass(frozen=True, slots=True)
 class ReadConfig:
-    """Read this node's file. Ends with its text if its id is still `config`. Lane `config`."""
+    """Read this node's corosync.conf. The outcome contains the text if the file's id is still `config`. Lane `config`."""
 
     ticket: Ticket
     config: ConfigId
@@ -163,7 +163,7 @@ class ReadConfig:
 
 @dataclass(frozen=True, slots=True)
 class InstallConfig:
-    """Validate a text and replace this node's file with it. The old file is kept as `.VERSION`. Lane `config`."""
+    """Validate `text` and install it as this node's corosync.conf. The old file is kept as `.VERSION`. Lane `config`."""
 
     ticket: Ticket
     config: ConfigId
@@ -172,7 +172,7 @@ class InstallConfig:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawConfig:
-    """Restore the kept file `previous` if this node's file is still `config`. Lane `config`."""
+    """Restore the backup `previous` if this node's corosync.conf still has the id `config`. Lane `config`."""
 
     ticket: Ticket
     config: ConfigId
@@ -256,7 +256,7 @@ class MarkVm:
 
 @dataclass(frozen=True, slots=True)
 class MigrateVm:
-    """Migrate a running instance live to the hypervisor at `address`. Both nodes report where it ended. Lane `vm:NAME`."""
+    """Live-migrate a running instance to the hypervisor at `address`. Both nodes then report its location. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -297,7 +297,7 @@ class KeepDefinitions:
 
 @dataclass(frozen=True, slots=True)
 class ReadDefinition:
-    """Read a stored definition in order to send it to another node. Ends with its text. Lane `store`."""
+    """Read a stored definition in order to send it to another node. The outcome contains the text. Lane `store`."""
 
     ticket: Ticket
     name: VmName
@@ -324,7 +324,7 @@ class CancelFence:
 
 @dataclass(frozen=True, slots=True)
 class KillNode:
-    """End corosync on a member by means of corosync itself. The member leaves the ring but is not fenced. Lane `corosync`."""
+    """Ask corosync to shut down on another member. That member leaves the ring but is not fenced. Lane `corosync`."""
 
     ticket: Ticket
     node: NodeId
@@ -333,7 +333,7 @@ class KillNode:
 
 @dataclass(frozen=True, slots=True)
 class FeedWatchdog:
-    """Feed the watchdog. `until` None: all instances are confirmed suspended, which needs no lease. Lane `watchdog`."""
+    """Feed the watchdog. If all instances are confirmed suspended, no lease is needed and `until` is None. Lane `watchdog`."""
 
     ticket: Ticket
     until: Until | None
@@ -358,7 +358,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """This process may end: everything is released, and the farewell was delivered or is not possible."""
+    """The daemon may exit: it has released everything, and its `Farewell` was delivered or cannot be delivered."""
 
 
 TicketedAction = (

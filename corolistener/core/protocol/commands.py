@@ -4,8 +4,8 @@ import shlex
 
 
 def about_vm(words: str, name: str) -> str:
-    """Return `corolistener vm WORDS NAME`, quoted for a shell. `words`: the verb and its options. The options are before the
-    name, because no option may follow the `--` that a name with a leading dash needs."""
+    """Return `corolistener vm WORDS NAME`, quoted for a shell. `words`: the verb and its options. The options come before the
+    name, because a name that starts with a dash needs `--`, and options are not allowed after `--`."""
     return f"corolistener vm {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}"
 
 

@@ -57,8 +57,12 @@ class QuorumChanged:
 
 @dataclass(frozen=True, slots=True)
 class VotesCounted:
-    """The numbers of votequorum. `quorum`: the votes needed. `device`: the votes that the quorum device casts for us.
-    `offered`: the votes that it could cast. `own`: the votes that this corosync expects, 0 if unknown."""
+    """The vote counts that votequorum reports.
+
+    - `quorum`: the votes needed for quorum.
+    - `device`, `offered`: the votes that the quorum device casts for this partition, and the votes that it could cast.
+    - `own`: the expected votes of the local corosync; 0 if unknown.
+    """
 
     quorum: int
     votes: tuple[tuple[NodeId, int], ...]
@@ -71,7 +75,7 @@ class VotesCounted:
 
 @dataclass(frozen=True, slots=True)
 class CorosyncLost:
-    """The connection to corosync ended: from now on this node knows of no quorum."""
+    """The connection to corosync has ended, so this node must assume that it has no quorum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +98,7 @@ class BadMessage:
 
 @dataclass(frozen=True, slots=True)
 class SendingLost:
-    """Too many messages waited for the ring, so all waiting messages were dropped."""
+    """The queue of outgoing messages overflowed, so all queued messages were dropped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +115,7 @@ class Result(Enum):
     DONE = "done"
     FAILED = "failed"
     REFUSED = "refused"
-    """It is useless to try again here: corosync would not start with this corosync.conf, or this node cannot run this VM."""
+    """A retry on this node is useless: corosync would not start with this corosync.conf, or this node cannot run this VM."""
     LATER = "later"
     TIMED_OUT = "timed-out"
     SUPERSEDED = "superseded"
@@ -138,7 +142,7 @@ class Finished:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The duties that an earlier process of the same boot left held. Sent once, before all other events."""
+    """The duties still held from an earlier daemon process of the same boot. Sent once, before all other events."""
 
     address: bool = False
     locks: tuple[Lock, ...] = ()
@@ -147,10 +151,10 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """The configuration of the local corosync. Sent after connecting, before the first ring, and after every reload.
+    """The configuration of the local corosync. Sent after connecting (before the first ring) and after every reload.
 
-    `version`: its config_version. `cluster`: its cluster name. `node`: its node id. `addresses`: this node's addresses in its
-    nodelist. Unknown values are '', 0 and ().
+    The fields are corosync's config_version, cluster name and node id, and this node's addresses in corosync's nodelist. An
+    unknown value is '', 0 or ().
     """
 
     version: int
@@ -178,7 +182,7 @@ class DeviceCame:
 
 @dataclass(frozen=True, slots=True)
 class AddressAppeared:
-    """Another program has put the cloud IP on a device of this node, although this node does not hold it there."""
+    """Another program has added the cloud IP to a local device on which the daemon does not hold it."""
 
     device: str
     prefix: int
@@ -186,7 +190,7 @@ class AddressAppeared:
 
 @dataclass(frozen=True, slots=True)
 class AddressConflict:
-    """Another station answers for the cloud IP that this node holds."""
+    """Another machine answers for the cloud IP that this node holds."""
 
     mac: str
 
@@ -213,10 +217,10 @@ class ChangeAsked:
 
 @dataclass(frozen=True, slots=True)
 class LedgerRecalled:
-    """The ledger on this node's disk. Sent once, before the first ring, even if the disk has none.
+    """The ledger was read from this node's disk. Sent once, before the first ring, even if the disk has no ledger.
 
-    `heard`: the newest version that each other node had announced. `doubt`: why the file is not the one that this node wrote
-    last (it was restored, or comes from another machine); '' if it seems to be that file.
+    - `heard`: the newest stored version that each other node had announced.
+    - `doubt`: why the file is not what this node last wrote (it was restored, or copied from another machine), or ''.
     """
 
     version: Version = Version()
@@ -227,14 +231,15 @@ class LedgerRecalled:
 
 @dataclass(frozen=True, slots=True)
 class ObservedInstance:
-    """An instance of a VM as the hypervisor reports it. `generation`: the number in its label, 0 without a label.
+    """An instance of a VM as the hypervisor reports it.
 
-    `unmanaged`: why the settings or its metadata exclude it from adoption, or ''. Nothing else depends on this (safety.md, rule
-    1). `let_go`: its own metadata excludes it, which is the decision of its user.
-
-    `pause`: why it is suspended. USER and NODE come from its label (`MarkVm`); USER may remain on an instance that runs again.
-    `ending`: the label says that this daemon, or an earlier process of it, asked the guest to shut down. `immovable`: why the
-    hypervisor would refuse to migrate it, or ''.
+    - `generation`: the generation in the instance's label; 0 if there is no label.
+    - `unmanaged`: why settings or metadata exclude the instance from adoption, or ''. Affects only adoption (safety.md, rule
+      1).
+    - `let_go`: True if the user has excluded the instance in its own metadata.
+    - `pause`: why the instance is suspended. USER and NODE come from the label (`MarkVm`); USER may remain after a resume.
+    - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
+    - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
     """
 
     vm: Vm
@@ -251,8 +256,8 @@ class ObservedInstance:
 class Listed:
     """All instances that the hypervisor has. Sent after connecting to it, and whenever events may have been lost.
 
-    `defined`: the names and UUIDs of all defined VMs, running or not. `saved`: the VMs whose memory is saved here (`virsh
-    managedsave`), with the generation in its label.
+    - `defined`: the names and UUIDs of all defined VMs, running or not.
+    - `saved`: the VMs whose memory is saved on this node (`virsh managedsave`), each with the generation in its label.
     """
 
     instances: tuple[ObservedInstance, ...]
@@ -262,9 +267,10 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class InstanceChanged:
-    """An instance changed. `instance` None: it is gone, and `by_user` reports whether a user shut it down or removed it.
+    """An instance has changed, or is gone if `instance` is None.
 
-    `by_user` None: the hypervisor has not reported the cause yet. A second event may report it later.
+    `by_user` is True if a user shut down or removed the instance. It is None if the hypervisor has not reported the cause yet;
+    a second event may report the cause later.
     """
 
     name: VmName
@@ -330,7 +336,7 @@ class OrderAsked:
 
 @dataclass(frozen=True, slots=True)
 class AlarmAsked:
-    """An operator requests a panic at this node or, with `calm`, its end. `at`: the wall clock, only for the record."""
+    """An operator asks this node to start a panic, or to end it if `calm`. `at`: the wall-clock time, for information only."""
 
     request: int
     calm: bool

@@ -1,4 +1,4 @@
-"""Which effect carries out an action, and in which lane (order domain)."""
+"""Maps each action to the effect that executes it and to its lane. The actions of one lane run in order."""
 
 from typing import Literal, assert_never
 

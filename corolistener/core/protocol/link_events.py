@@ -7,16 +7,17 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True)
 class Linked:
-    """The nodes that this node waits for and to which a knet link is connected (sorted). So their corosync runs."""
+    """The awaited nodes to which this node has a connected knet link (sorted). Such a link shows that corosync runs there."""
 
     nodes: tuple[NodeId, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class LinksSurveyed:
-    """Which nodes each node hears, by its own report (sorted). Nodes that do not answer are missing.
+    """The result of a link survey: for each node that answered, the nodes that it reports as reachable (sorted).
 
-    A node hears another if a knet link to it is connected. If corosync does not run here, this node hears those that answer.
+    A node is reachable if a knet link to it is connected. While corosync does not run on this node, this node counts the nodes
+    that answer the survey as reachable.
     """
 
     links: tuple[tuple[NodeId, tuple[NodeId, ...]], ...]

@@ -6,7 +6,7 @@ from enum import Enum
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A log entry. Every log line of the core comes from one."""
+    """A log entry. The core writes to the log only through `Note` actions."""
 
     code: "NoteCode"
     fields: tuple[tuple[str, str], ...] = ()

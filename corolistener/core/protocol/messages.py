@@ -1,7 +1,7 @@
 """Messages between the daemons of the group, in corosync's agreed order.
 
-`ring`: the ring in which the sender sent the message. Every type has a place in wire/ring.py. New fields need defaults, because
-an older peer ignores unknown fields. A field is never renamed and never changes its meaning."""
+`ring`: the ring in which the sender sent the message. Every type must be listed in wire/ring.py. New fields need defaults,
+because an older peer ignores unknown fields. A field is never renamed and never changes its meaning."""
 
 from dataclasses import dataclass
 
@@ -22,28 +22,41 @@ TEXT_MOST = 512 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """A snapshot of the sender. Every member sends one whenever a daemon may have joined.
+    """A snapshot of the sender's state. Every member sends a Hello whenever a daemon may have joined.
 
-    It is valid for one round: `ring` and `members` (the group, sorted) must equal those of the receiver. `epoch`: the last
-    primary view that the sender was in. `lease_expired`: it has lost its lease since. `held_resources`: it had duties then.
-    `holding`: it may still hold the address or the service. `file`: its corosync.conf. `running`: the version that its corosync
-    uses (0: unknown). `agreed`: the file in force, with the nodelist `nodes`. `database`: a database is configured. `claims`:
-    possible holders of the service. `pending`: nodes whose daemon is restarting. `master`: the master that it follows. `view`:
-    the nodes of its current view. `protocol`: the highest protocol level that it knows (core/model/levels).
+    A Hello is valid for one round: `ring` and `members` (the group, sorted) must equal those of the receiver.
 
-    For VMs: `ledger`: its newest version. `lease_ms` (0: not announced), `grace_ms`, `watchdog_ms` (0: not armed): the times
-    after which it has suspended its VMs, or is reset, once it is lost. `capacity` None: it must get no VMs. `met`: the nodes
-    seen since the cluster started, by the sender or by a member that informed it (core/fencing/start_grace). `doubted`: its
-    ledger is no witness of committed changes. `heard`: which nodes announced which stored version (core/ledger/witnesses).
-    `weak`: why its watchdog may pause together with the node. `relied_on`: the settings that others rely on
-    (core/mastership/differences). `owner`: the cluster that owns its ledger (core/membership/doubts). `owned`: the ledger has
-    had a change, so every majority knows its owner.
-
-    `stop_ms`: how long its service may run after its lease, because nothing can kill it (0: `grace_ms`). `unattended`: those of
-    `claims` whose daemon was not running when they were lost: elapsed time proves nothing about them. `first`: the master, if
-    it is still the one elected when the cluster started, else 0. `starting`: no master known to the sender could act yet.
-    `unable`: why it cannot take the duties of a master. `pid`: its process, 0 in older versions (core/membership/processes).
-    `hypervisor`: it has one. `later`: data that a later version adds to the sender's row in `Ledger.known`.
+    - `epoch`: the last primary view that the sender was in.
+    - `lease_expired`: True if the sender has lost its lease since that view.
+    - `held_resources`: True if the sender held duties or VMs while it had no lease.
+    - `holding`: True if the sender may still hold the cloud IP or the service.
+    - `file`: the id of the sender's corosync.conf.
+    - `running`: the config_version that the sender's corosync uses; 0 if unknown.
+    - `agreed`, `nodes`: the id and the nodelist of the corosync.conf in force.
+    - `database`, `hypervisor`: True if the sender is configured with a database or a hypervisor, respectively.
+    - `claims`: the nodes that may still run the service.
+    - `unattended`: the nodes in `claims` that were lost with no daemon running. A timeout does not prove that their service
+      ended.
+    - `pending`: the nodes whose daemon is restarting.
+    - `master`, `view`: the master that the sender follows, and the nodes of the sender's current view.
+    - `first`: the master, if it has not changed since the cluster started; else 0.
+    - `starting`: True if the sender has not yet seen a master that could act.
+    - `unable`: why the sender cannot take the duties of a master.
+    - `protocol`: the highest protocol level that the sender supports (core/model/levels).
+    - `pid`: the sender's process id; 0 in older versions (core/membership/processes).
+    - `relied_on`: the sender's settings that other members rely on (core/mastership/differences).
+    - `lease_ms`, `grace_ms`, `watchdog_ms`: the timeouts after which the sender, if lost, has suspended its VMs or is reset.
+      `lease_ms` is 0 if the sender announces no timeouts. `watchdog_ms` is 0 if no watchdog is armed.
+    - `weak`: why the sender's watchdog may pause together with the node.
+    - `stop_ms`: how long a service that cannot be killed may still run after the lease ends; 0 if `grace_ms` is enough.
+    - `capacity`: the capacity that the sender offers to VMs; None if no VMs may be placed on the sender.
+    - `met`: the nodes seen since the cluster started, by the sender or by members that informed it (core/fencing/start_grace).
+    - `ledger`: the sender's newest ledger version.
+    - `doubted`: True if the sender's ledger does not count as a witness of committed changes.
+    - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
+    - `owner`: the cluster that owns the sender's ledger (core/membership/doubts).
+    - `owned`: True if the ledger has had a change. Every majority then includes a node that has stored the owner.
+    - `later`: data that a later version adds to the sender's row in `Ledger.known`.
     """
 
     ring: RingId
@@ -94,8 +107,12 @@ class Hello:
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """The sender is alive in this ring. `count`: the number of this heartbeat. `stored`: the ledger version on its disk.
-    `protocol`: as in its Hello."""
+    """The sender is alive in this ring.
+
+    - `count`: the sequence number of this heartbeat.
+    - `stored`: the ledger version on the sender's disk.
+    - `protocol`: the highest protocol level that the sender supports.
+    """
 
     ring: RingId
     count: int
@@ -112,17 +129,18 @@ class Released:
 
 @dataclass(frozen=True, slots=True)
 class Vacated:
-    """The daemon of this node has ended permanently, and its address, locks and service are released. VMs are not covered. The
-    sender is a small program, not a daemon: process `pid`, 0 in an older version."""
+    """The daemon on the sending node has ended permanently, and the node's cloud IP, locks and service are released. Its VMs
+    may still run. A small program sends this message, not a daemon. `pid` is that program's process id; 0 in older versions."""
 
     pid: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Able:
-    """Why the sender cannot take the duties of a master; '' if it can again.
+    """Reports whether the sender can take the duties of a master.
 
-    `unfenced`: the lost nodes that its fence agents could not switch off, and the error messages of these agents.
+    - `why`: why the sender cannot take the duties; '' if it can take them again.
+    - `unfenced`: the lost nodes that the sender's fence agents could not switch off, each with the agent's error message.
     """
 
     why: str = ""
@@ -131,7 +149,7 @@ class Able:
 
 @dataclass(frozen=True, slots=True)
 class Absent:
-    """The daemon of this node was silent or gone for too long. The node counts as lost until it sends a Hello."""
+    """The daemon of `node` was silent or gone for too long. The node counts as lost until it sends a Hello."""
 
     ring: RingId
     node: NodeId
@@ -144,9 +162,9 @@ class Farewell:
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """The ledger is open in the view `line`, in a new term. Members that have version `base` continue from it.
+    """Opens a new term of the ledger in the view `line`. All members continue from the ledger version `base`.
 
-    `whole`: `rows` are the content of `base`, for members that do not have it.
+    If `whole` is True, `rows` contains the complete ledger at version `base`, for members that do not have that version.
     """
 
     line: Epoch
@@ -166,7 +184,7 @@ class Append:
 
 @dataclass(frozen=True, slots=True)
 class Confirm:
-    """An operator, `by`, confirms that this node runs nothing."""
+    """The operator `by` confirms that `node` runs nothing."""
 
     node: NodeId
     boot: str
@@ -175,7 +193,7 @@ class Confirm:
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
-    """An operator requests a panic or, with `calm`, its end."""
+    """An operator asks to start a panic, or to end the panic if `calm` is True."""
 
     calm: bool
     reason: str
@@ -200,7 +218,7 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Ordered:
-    """An operator request, received by the sender from `by`. The master, or the node that has the VM, carries it out."""
+    """A request of the operator `by`, forwarded by the sender. The master, or the node that has the VM, executes it."""
 
     request: int
     order: Order
@@ -209,7 +227,7 @@ class Ordered:
 
 @dataclass(frozen=True, slots=True)
 class Granted:
-    """`request` of `node` is being carried out. `where`: the node that it concerns, 0 for none."""
+    """Request number `request`, made at `node`, was accepted. `where`: the node that the request affects, or 0."""
 
     node: NodeId
     request: int
@@ -235,7 +253,7 @@ class Lacking:
 
 @dataclass(frozen=True, slots=True)
 class Proposed:
-    """An operator's change of corosync.conf, received by the sender. The master carries it out."""
+    """An operator's request to change corosync.conf, forwarded by the sender. The master executes it."""
 
     request: int
     change: Change
@@ -243,7 +261,7 @@ class Proposed:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """`request` of `node` is not carried out. The master sends this, or the node that has the VM."""
+    """Request number `request`, made at `node`, was rejected. The sender is the master or the node that has the VM."""
 
     node: NodeId
     request: int
@@ -253,7 +271,7 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """The master offers a new file. `asked_by` and `request` identify the operator's request, 0 if there is none."""
+    """The master offers a new corosync.conf. `asked_by` and `request` identify the operator's request, 0 if there is none."""
 
     config: ConfigId
     base: ConfigId
@@ -267,7 +285,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The sender needs the text of this file. `of`: the node that should send it."""
+    """The sender needs the text of the corosync.conf `config`. `of`: the node that should send the text."""
 
     config: ConfigId
     of: NodeId
@@ -283,7 +301,7 @@ class Text:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """The file is on the sender's disk. `running`: the version that its corosync uses (0: unknown)."""
+    """The sender has stored the corosync.conf `config`. `running`: the version that its corosync uses; 0 if unknown."""
 
     config: ConfigId
     running: int = 0
@@ -291,7 +309,7 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class Unstored:
-    """The sender cannot store this file. `refused`: its corosync would not start with it."""
+    """The sender cannot store the corosync.conf `config`. `refused` is True if corosync would not start with that file."""
 
     config: ConfigId
     why: str
@@ -300,7 +318,7 @@ class Unstored:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The file is in force from now on. `watched`: it is rolled back if a node is lost soon."""
+    """The corosync.conf `config` is now in force. If `watched` is True, it is rolled back if a node is lost soon."""
 
     config: ConfigId
     base: ConfigId

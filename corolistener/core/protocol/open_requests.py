@@ -10,7 +10,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | None:
-    """Return the refusal of a request if no master can get it now, else None."""
+    """Return an answer that rejects the request if there is no master or no quorum; otherwise return None."""
     if quorate and master is not None:
         return None
     why = "no node is master" if quorate else "this partition has no quorum"
@@ -40,7 +40,7 @@ class OpenRequests:
             out.do(Answer(number, True, code, fields))
 
     def abandon(self, code: str, why: str, out: Out) -> None:
-        """Answer all requests, because the master has forgotten them. Each may still take effect."""
+        """Close all open requests with `code`, because the master will not answer them. Each may still take effect."""
         for number in list(self.until):
             self._unknown(number, code, why, out)
 

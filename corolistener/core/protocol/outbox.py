@@ -27,7 +27,7 @@ class Owner(Enum):
 
 @dataclass(slots=True)
 class Out:
-    """The output of one core. Every package of the core may write to it, and every step takes the actions."""
+    """The output of one core. Every package of the core may add actions; they are collected at the end of each step."""
 
     actions: list[Action] = field(default_factory=list)
     hello: bool = False

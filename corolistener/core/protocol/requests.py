@@ -1,4 +1,4 @@
-"""Operator requests about VMs and nodes. Every type has a place in wire/ring.py."""
+"""Operator requests about VMs and nodes. Every type must be listed in wire/ring.py."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,7 @@ from corolistener.ids import NodeId, VmName
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """The policy of a VM that an administrator wants. None: unchanged. `nodes` empty: the VM may run on any node."""
+    """A requested change of a VM's policy. Fields that are None stay unchanged. An empty `nodes` allows every node."""
 
     priority: int | None = None
     start_order: int | None = None
@@ -19,7 +19,7 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class StartOrder:
-    """Run the VM: where it was, or on `node`."""
+    """Start the VM on `node`, or on its previous node if `node` is 0."""
 
     name: VmName
     node: NodeId = NodeId(0)
@@ -27,7 +27,7 @@ class StartOrder:
 
 @dataclass(frozen=True, slots=True)
 class StopOrder:
-    """Shut the VM down and do not start it again. `force`: without asking the guest."""
+    """Shut the VM down and do not start it again. If `force` is True, destroy the instance without a guest shutdown."""
 
     name: VmName
     force: bool = False
@@ -59,9 +59,11 @@ class ForgetOrder:
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceOrder:
-    """Start (`on`) or end the maintenance of a node: it gets no VMs, and with `drain` its own VMs are moved off.
+    """Start or end the maintenance of a node. No VMs are placed on a node in maintenance.
 
-    `leaving`: the node itself requests this, for the lifetime of its process.
+    - `on`: True to start the maintenance, False to end it.
+    - `drain`: True if the node's VMs must be moved to other nodes.
+    - `leaving`: True if the node itself requests the maintenance, which then applies only to its current daemon process.
     """
 
     node: NodeId

@@ -9,8 +9,11 @@ from corolistener.ids import Ticket
 
 @dataclass(frozen=True, slots=True)
 class FollowDatabase:
-    """Make this node's PostgreSQL server a standby of the primary at this address. Any other action of lane `service` cancels
-    this one, because it may take long: the data may need a new copy. `name`: this node's name, for the primary."""
+    """Make this node's PostgreSQL server a standby of the server at the address `primary`.
+
+    This can take long if the data must be copied again, so any other action of lane `service` cancels it. `name` is the name by
+    which this node identifies itself to the primary.
+    """
 
     ticket: Ticket
     primary: str

@@ -1,7 +1,9 @@
 """Updates the ledger from members' reports: VMs to adopt, and VMs that their users stopped, moved, renamed or released.
 
-Settings and metadata only decide about adoption: each reported instance of a VM in the ledger is used regardless of them. A
-UUID identifies a VM. If two VMs have one name, its row is frozen and neither is touched. See safety.md, rules 1, 9 and 12."""
+The settings and a VM's metadata only decide whether the VM is adopted. Once a VM is in the ledger, every reported instance of
+the VM is taken into account. VMs are identified by UUID. If two VMs have the same name, the ledger row with that name is frozen
+and neither VM is touched. See safety.md, rules 1, 9 and 12.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -24,8 +26,11 @@ from corolistener.ids import Instant, NodeId, VmName
 
 @dataclass(slots=True)
 class Draft:
-    """A ledger change in preparation. `nodes`: where each VM to adopt runs. `again`: members whose reports must be read again,
-    because they depend on reports of other members."""
+    """A ledger change in preparation.
+
+    - `nodes`: for each VM that is being adopted, the nodes on which it runs.
+    - `again`: the members whose reports must be read again, because the result depends on the reports of other members.
+    """
 
     s: RecoveryScope
     placed: dict[VmName, Placed] = field(default_factory=dict)
@@ -101,8 +106,11 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
 
 
 def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
-    """Return whether the VM's user wants it to run: it runs, or a node without a lease suspended it and no other member has an
-    instance. Until that is certain, each pass reads the report again."""
+    """Return whether the report shows that the VM's user wants the VM to run.
+
+    That is true if the VM is running. It is also true if the node suspended the VM for lack of a lease, and no other member has
+    an instance. While an instance on another member cannot be ruled out, the report is read again in each pass.
+    """
     if report.pause != Pause.NODE.value or report.state is not VmState.SUSPENDED or report.generation:
         return report.state is VmState.RUNNING
     alone = rogues.alone(draft.s, report.vm, node)
@@ -127,7 +135,11 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
 
 
 def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
-    """Handle a VM that its user renamed. On its own node, the row is renamed; on another node, it is a second instance."""
+    """Handle a VM that is reported under a new name.
+
+    If the report comes from the VM's own node, rename the ledger row. If the VM runs under the new name on another node, that
+    is a second instance, so freeze the row.
+    """
     s, name = draft.s, report.vm.name
     if row.to or row.frozen or report.state is None:
         return
@@ -146,7 +158,9 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed
     if node not in row.holders:
         return row
     on, vm = row.on or begins, row.vm
-    if node == row.node:  # while a VM moves, both nodes report it, and small differences would change the row for ever
+    # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
+    # would make the row change back and forth forever.
+    if node == row.node:
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
         vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=vm.later or row.vm.later)
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
@@ -161,7 +175,7 @@ def _freezes(draft: Draft, row: Placed, changed: Placed) -> None:
 
 
 def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
-    """Record which VMs their users shut down, and forget those that they undefined."""
+    """Mark the VMs that users have shut down as off, and remove the VMs that users have undefined from the ledger."""
     s = draft.s
     for name in peer.inventory.ended:
         row = draft.named(name)
@@ -194,10 +208,10 @@ def _thaw(draft: Draft) -> None:
 
 
 def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
-    """Place the VM, in a new generation, on the node where its user started it: otherwise, it would run nowhere.
+    """Place the VM, in a new generation, on the node where its user started it. Otherwise the VM would run nowhere.
 
-    The VM must fit there, and must have no instance elsewhere. While it moves, an instance may be in flight to a node that
-    reported none: so the nodes are asked again first, as at the end of any move.
+    The VM must fit on that node, and must have no instance elsewhere. If the VM is moving, an instance can still arrive on a
+    node that has reported no instance. So the master first asks for new reports, as it does at the end of any move.
     """
     s = draft.s
     lost = {each for each in row.holders if s.replica.ledger.proven(each) is not None and not presence.here(s, each)}
@@ -216,7 +230,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
-    vm = needs.migrating(row.vm)  # the user has already chosen the node-local data for this start
+    vm = needs.migrating(row.vm)  # the user chose this node and its local data, so check only the needs of a migration
     return row.on and free and not inputs.fits(s, vm, node, there=True)
 
 

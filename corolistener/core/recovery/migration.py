@@ -1,8 +1,9 @@
 """Moves VMs away from nodes that are present: by request, to drain a node, or because the node cannot keep a VM running.
 
-A move is stored in the VM's ledger row (`to`). Until it ends, neither node starts or resumes the VM by itself. It ends by the
-reports of both nodes, or by a proof. So it survives new masters, restarted daemons, and both ways in which a migration can fail
-half-way. Rules: safety.md, "Moves"."""
+A move is stored in the VM's ledger row (`to`). During the move, neither node starts or resumes the VM on its own. The master
+ends the move only on the basis of both nodes' reports, or of a proof. So a move survives a change of master, a daemon restart,
+and a migration that fails half-way on either side. Rules: safety.md, "Moves".
+"""
 
 from dataclasses import replace
 
@@ -16,7 +17,8 @@ from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId, VmName
 
 PARALLEL_MOVES = 2
-"""How many VMs leave one node at the same time. More would share its network, and each migration would take longer."""
+"""The maximum number of VMs that move off one node at a time. More migrations would share the node's bandwidth, and each would
+take longer."""
 AGAIN_MS = 60_000
 """Retry interval for a VM that could not be moved, or that no node can keep running."""
 PASSING = (Pause.BUSY.value, Pause.STARTING.value)
@@ -60,10 +62,13 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
 
 
 def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
-    """Return `row` if the target node surely has no instance. Else return a row to write first, or None to wait.
+    """Confirm that the target node of a move has no instance of the VM.
 
-    The source's hypervisor sends the instance. The target's daemon may have reported none before it arrived, and stalled since.
-    So a changed row makes both nodes report again, and late reports of the hypervisor may take IN_TRANSIT_MS.
+    Return `row` itself if that is confirmed, a changed row if that row must first be written to the ledger, or None to wait.
+
+    An earlier report of the target is not enough. The hypervisors transfer the instance without the daemons, so the target's
+    daemon may have reported no instance and then stalled while the instance arrived. The changed row makes both nodes report
+    again. The master then waits IN_TRANSIT_MS for late reports of the hypervisor.
     """
     if not row.live or row.to in lost:
         return row
@@ -74,10 +79,11 @@ def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 
 
 def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
-    """Return the row of a moving VM that has no instance on its old node any more, or None to wait.
+    """Return the new row of a moving VM that no longer has an instance on its old node, or None to wait.
 
-    A suspended instance on the new node may have only part of the memory. If it has all, it runs soon; else the VM is started
-    anew. If neither node reports an instance, the report of the new node may be late.
+    A suspended instance on the new node may have received only part of its memory. A complete instance starts to run soon, so
+    the master waits, and restarts the VM if the instance stays suspended. The master also waits if neither node reports an
+    instance, because the new node's report may be late.
     """
     there, off = member_reports.report_of(s, row.vm.name, row.to), _shut_down(s, row)
     over, anew = replace(row, node=row.to, to=NodeId(0), live=True, asked=False), row.generation + 1
@@ -108,8 +114,11 @@ def _told(s: RecoveryScope, row: Placed) -> Placed:
 
 
 def _shut_down(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether a user shut the VM down during a live move. In other moves the daemon shuts it down, and a restarted
-    daemon cannot distinguish that from a user's shutdown."""
+    """Return whether a user shut the VM down during a live migration.
+
+    The result is always False for a move that is not live. In such a move the daemon shuts the VM down itself, and a restarted
+    daemon could mistake that for a shutdown by the user.
+    """
     name = row.vm.name
     return row.live and any(
         name in s.group.peers[node].inventory.ended for node in row.holders if member_reports.knows(s, name, node)
@@ -148,7 +157,7 @@ def busy(s: RecoveryScope, row: Placed) -> str:
 
 
 def elsewhere(s: RecoveryScope, row: Placed, live: bool) -> Plan:
-    """Plan another node for a VM. Nodes to which its last moves have failed get it only if no other node can take it."""
+    """Plan another node for a VM. A node to which a recent move of the VM failed is chosen only as a last resort."""
     failed = s.planning.failed_to.get(row.vm.name, set())
     planned = inputs.choose(s, [row], {row.node} | failed, live)
     if planned.placements or not failed:
@@ -173,7 +182,8 @@ def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> di
 def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
-        if not inputs.immovable(s, rows[each.vm.name]):  # an immovable VM moves as soon as a report allows it
+        # An immovable VM gets no back-off, so that it moves as soon as it is reported as movable.
+        if not inputs.immovable(s, rows[each.vm.name]):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)

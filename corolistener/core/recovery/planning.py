@@ -9,7 +9,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 @dataclass(slots=True)
 class Planning:
-    """The master's planning state. `alarm`: an operator's request to begin or end a panic, until the ledger has it."""
+    """The master's planning state. `alarm` is an operator's request to begin or end a panic that is not in the ledger yet."""
 
     alarm: Alarm | None = None
     unread: set[NodeId] = field(default_factory=set)
@@ -21,7 +21,7 @@ class Planning:
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)
     """The nodes to which a VM could not be moved since its last move that worked."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
-    """The time since which each moving VM has left its old node and runs on no node."""
+    """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
 
     def reported(self, sender: NodeId) -> None:
         """Record that a member has reported its VMs."""

@@ -1,7 +1,8 @@
 """The master's decisions about VMs: proofs about lost nodes, new nodes for their VMs, adoption, freezing, shutdown, panic.
 
-Open relocations need no messages: every master derives them from the ledger, as the placements on absent nodes. So none is lost
-if a master dies at any moment."""
+Pending relocations need not be handed over between masters. Each master derives them from the ledger: they are the placements
+on lost nodes. So no relocation is lost when a master dies.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -31,10 +32,10 @@ def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows]) -> None:
 
 
 def _dismissed(s: RecoveryScope) -> Rows:
-    """Return the change that removes a lost node from the ledger if it is not in the nodelist and has no VMs.
+    """Return the change that removes a lost node from the ledger if the node is not in the nodelist and has no VMs.
 
-    Until then, its votes count. Only one node is removed at a time, after all earlier changes are committed. So every majority
-    before the change has a node in common with every majority after it.
+    The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
+    This ensures that every majority before the removal overlaps with every majority after the removal.
     """
     if replication.committed(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
         return EMPTY
@@ -102,7 +103,10 @@ def _alarm(s: RecoveryScope) -> Rows:
 
 
 def alarmed(s: RecoveryScope, message: Alarm) -> None:
-    """Remember a requested panic, or its end, on every node until the ledger has it: the master may die before."""
+    """Store a request to begin or end a panic until the ledger records it.
+
+    Every node stores the request, because the master may die before it changes the ledger.
+    """
     s.planning.alarm = message if message.calm == (s.replica.ledger.panic is not None) else None
 
 
@@ -115,7 +119,7 @@ def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def settle_alarm(s: RecoveryScope, rows: Rows) -> None:
-    """Log a panic, or its end, when the ledger has it, and forget the request."""
+    """If this ledger change begins or ends a panic, log that and clear the pending request."""
     if rows.panic is not None:
         s.out.note(NoteCode.PANIC, reason=rows.panic.reason, at=rows.panic.at)
     elif rows.calm:

@@ -10,8 +10,12 @@ from corolistener.ids import NodeId, VmName
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A member that takes VMs. `obstacle`: a value of `Obstacle`, or '' if the VM fits. `subject`: what the obstacle is about.
-    `missing_mib`: how much more free memory the node needs for the VM and the VMs that must be with it."""
+    """A member that accepts VMs, evaluated as the destination for one VM.
+
+    - `obstacle`: why the VM does not fit, as a value of `Obstacle`; '' if the VM fits.
+    - `subject`: the name of the thing that the obstacle refers to.
+    - `missing_mib`: how much more free memory the node needs for the VM and for the VMs that must run on the same node.
+    """
 
     node: NodeId
     obstacle: str

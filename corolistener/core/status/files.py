@@ -8,10 +8,14 @@ from corolistener.core.status.scope import StatusScope
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """`own`: this node's file. `busy`: an action may be changing it. `running`: the version that corosync runs here.
+    """The state of this node's corosync.conf and of the file in force.
 
-    `in_force`, `nodes`: the file in force and its nodelist. `agreed`: this node has agreed on a file with others.
-    `on_probation`: the last change was one that the loss of a node rolls back.
+    - `own`: this node's file.
+    - `busy`: True if an action may be changing this node's file.
+    - `running`: the version that corosync has loaded on this node.
+    - `in_force`, `nodes`: the id and the nodelist of the file in force.
+    - `agreed`: True if this node has formed a view, and so has agreed on a file with the other members.
+    - `on_probation`: True if the last change was put on probation, during which the loss of a node causes a rollback.
     """
 
     own: Cluster
@@ -23,8 +27,10 @@ class Files:
     on_probation: bool
 
     def accepts(self, found: ConfigId) -> bool:
-        """Return whether a file on the disk may become this node's file. An edit by hand may only if corosync already runs it,
-        or if there is no agreed file yet."""
+        """Return whether the daemon may adopt the corosync.conf that it found on disk.
+
+        A hand-edited file is adopted only if corosync has already loaded it, or if the members have not agreed on a file yet.
+        """
         return found == self.own.id or self.running == found.version != self.own.id.version or not self.agreed
 
 

@@ -13,7 +13,12 @@ from corolistener.ids import NodeId, VmName
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """`sources`: the present node of each VM. `frozen`: VMs that no plan includes. `quorate`: the others keep the quorum."""
+    """The predicted result of losing or draining some nodes.
+
+    - `sources`: the current node of each affected VM.
+    - `frozen`: the VMs that the plan leaves out because they are frozen.
+    - `quorate`: True if the remaining nodes would keep quorum.
+    """
 
     plan: Plan
     sources: dict[VmName, NodeId]

@@ -17,7 +17,11 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """One node of the nodelist. `joined`: corosync has it in the ring. `member`: its daemon is in the view."""
+    """The status of one node of the nodelist.
+
+    - `joined`: True if the node is in corosync's ring.
+    - `member`: True if the node's daemon is in the view.
+    """
 
     id: NodeId
     name: str
@@ -34,11 +38,14 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True)
 class LedgerStatus:
-    """This node's replica of the ledger. `stored`: the version on its disk, which survives a power loss.
+    """The status of this node's replica of the ledger.
 
-    `open`: the members of the view agree on the ledger. `stable`: a majority has all of it on disk. `doubt`: why this replica
-    does not prove what was committed, or ''. `waits`: why the members must not open the ledger now, or ''. `owner`: the cluster
-    that the ledger belongs to.
+    - `stored`: the version on this node's disk, which survives a power loss.
+    - `open`: True if the members of the view agree on the ledger.
+    - `stable`: True if a majority has stored the whole ledger on disk.
+    - `doubt`: why this replica cannot be trusted to show what was committed, or ''.
+    - `waits`: why the members must not open the ledger now, or ''.
+    - `owner`: the cluster that the ledger belongs to.
     """
 
     version: Version
@@ -53,10 +60,12 @@ class LedgerStatus:
 
 @dataclass(frozen=True, slots=True)
 class Debt:
-    """A lost node that may have VMs that should run. `vms`: how many. `proof`: kind of proof that it runs nothing, or ''.
+    """A lost node whose VMs may need a restart on other nodes.
 
-    `agent_waits_ms`: how long its fence agent still waits, because no member has seen the node since the cluster started.
-    `agent_said`: why a fence agent could not switch it off, or ''.
+    - `vms`: the number of VMs that are placed on the node and should run.
+    - `proof`: the kind of proof that the node runs nothing; '' if there is no proof yet.
+    - `agent_waits_ms`: how much longer fencing is postponed because no member has seen the node since the cluster started.
+    - `agent_said`: why a fence agent could not switch the node off, or ''.
     """
 
     node: NodeId
@@ -68,8 +77,11 @@ class Debt:
 
 @dataclass(frozen=True, slots=True)
 class RolledBack:
-    """The last rollback of an operator's change, from version `version` to the content of version `to`. `lost`: the nodes whose
-    loss caused it; empty if the quorum was lost. `done`: this node no longer has the changed file."""
+    """The last rollback of an operator's change, from version `version` to the content of version `to`.
+
+    - `lost`: the nodes whose loss caused the rollback; empty if the cause was a loss of quorum.
+    - `done`: True if this node no longer has the changed file.
+    """
 
     version: int
     to: int
@@ -80,7 +92,10 @@ class RolledBack:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A snapshot of one core. Durations in ms. `duties`: name, and whether this node holds it (None: in doubt)."""
+    """A snapshot of one core. All durations are in ms.
+
+    `duties` lists the name of each duty and whether this node holds the duty (None if that is uncertain).
+    """
 
     me: NodeId
     mode: str
@@ -111,13 +126,14 @@ class Status:
     rolled_back: RolledBack | None = None
     """The last rollback of corosync.conf; None if there was no rollback in the last 24 hours."""
     missing_links: tuple[tuple[NodeId, NodeId, NodeId], ...] = ()
-    """Nodes a and b that do not hear each other, and a node that hears both. Known only while this node has no lease."""
+    """Triples of two nodes that cannot reach each other and a third node that reaches both. The links are surveyed only while
+    this node has no lease."""
     corosync_stopped: bool = False
     """This node has stopped its corosync, because no ring that includes this node would be stable."""
     level: int | None = None
     """The protocol level of the view; None without a view."""
     held_back_by: tuple[NodeId, ...] = ()
-    """Members that know only this level, while another member knows a higher one."""
+    """The members that keep the view at its protocol level, although another member supports a higher level."""
 
 
 def status_of(s: StatusScope, now: Instant) -> Status:

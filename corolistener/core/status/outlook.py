@@ -1,4 +1,4 @@
-"""The part of the core's state that programs see."""
+"""The part of the core's state that is exposed to client programs."""
 
 from typing import NamedTuple
 
@@ -11,7 +11,7 @@ class Outlook(NamedTuple):
 
     connected: bool = False
     settled: bool = False
-    """This node knows whether it is disallowed in `ring`."""
+    """True if it has been decided whether this node is quarantined (`disallowed`) in `ring`."""
     ring: int = 0
     quorate: bool = False
     members: tuple[int, ...] = ()
@@ -34,7 +34,8 @@ def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
         return before._replace(connected=True, settled=False, quorate=before.quorate and quorate, master=master)
     disallowed = tuple(sorted(node for node, peer in group.peers.items() if peer.disallowed))
     members = tuple(sorted({*group.peers, *group.pending}.difference(disallowed)))
-    # A daemon that was stalled for longer than its lease may be disallowed in the same ring. Its next Hello will show it.
+    # A daemon that stalled for longer than its lease may have been quarantined without a ring change. That becomes clear only
+    # after its next Hello, so until then the state is not reported as settled.
     stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.valid(now)))
     master = s.elected.master if quorate else None
     return Outlook(

@@ -9,7 +9,8 @@ EVERY_MS = 60_000
 NAMES_MOST = 10
 """Maximum number of names in a log line. If 10 000 VMs wait for the same reason, the log gets one line."""
 TOLD = ("frozen", "given-up", "manager", "no-room", "unkept", "unplaced")
-"""Reasons that are logged here. core/fencing/proofs logs missing proofs, per node; a panic is logged for the cluster."""
+"""The reasons for waiting that this module logs. Two other reasons are logged elsewhere: a missing proof is logged per node
+(core/fencing/proofs), and a panic is logged for the whole cluster."""
 
 
 def remind(s: StatusScope, now: Instant) -> None:

@@ -23,7 +23,11 @@ class Presence(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """One node. `gone`: why this daemon saw it leave the view, or ''. `awaits`: the event that ends DISALLOWED, else ''."""
+    """One node in the roster.
+
+    - `gone`: why the node left the view, as observed by this daemon, or ''.
+    - `awaits`: for a DISALLOWED node, the event that will end this state; otherwise ''.
+    """
 
     entry: NodeEntry
     presence: Presence
@@ -38,10 +42,13 @@ class Seat:
 
 @dataclass(frozen=True, slots=True)
 class Roster:
-    """All nodes by id, and the votes. `expected`, `needed`: the stricter of votequorum's numbers and those of rule 3.
+    """All nodes by id, and the votes.
 
-    `device`: the votes of the quorum device; `cast`: those that it casts for this partition. `in_step`: every member runs the
-    file in force and has the whole ledger on its disk.
+    - `expected`, `needed`: the expected votes, and the votes needed for quorum. Each is the higher of votequorum's number and
+      the number that the majority rule requires (safety.md, rule 3).
+    - `device`: the number of votes that the quorum device has.
+    - `cast`: the number of votes that the quorum device casts for this partition.
+    - `in_step`: True if every member runs the corosync.conf in force and has the whole ledger on its disk.
     """
 
     me: NodeId
@@ -123,7 +130,10 @@ def leaving(s: StatusScope) -> bool:
 
 
 def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
-    """Return the managed VMs that make this node vote against its shutdown. `drain`: there is time to move them off."""
+    """Return the managed VMs because of which this node objects to being shut down.
+
+    `drain` is True if there is time to move VMs to other nodes.
+    """
     movable = s.quorum.quorate and s.replica.ledger.panic is None and s.config.care.on_shutdown is not OnShutdown.REFUSE
     if drain and movable:
         return []

@@ -22,7 +22,13 @@ IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Selects VMs by `names`, and by a `node` that may have their memory. A page has up to `most` names above `after`."""
+    """A filter for VMs, with pagination.
+
+    - `names`: if set, only VMs with these names are selected.
+    - `node`: if set, only VMs that are placed on this node, or are moving to it, are selected.
+    - `after`: the page contains only names that sort after this name.
+    - `most`: the maximum number of VMs on a page.
+    """
 
     names: frozenset[VmName] | None = None
     node: NodeId | None = None
@@ -32,15 +38,20 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class VmStatus:
-    """One VM. `state`: running, suspended, starting, none, in-doubt, or lost with its node.
+    """The status of one VM.
 
-    `instances`, `troubles`: members' reports about it, by node. `owed`: it should run, and no node is starting it. `why` is
-    then panic, frozen, no-proof, no-room (see `refusals`), given-up, manager or soon. `local`: storages it needs that no other
-    member reaches. `pause`: why it is suspended, if known: a value of `Pause`. `unmanaged`: why its node would not adopt it any
-    more. `others`: other VMs with its name, by node, with their UUIDs. `unkept`: why its definition cannot be stored, so that
-    it cannot start on another node. `agent_said`: without a proof, why a fence agent could not switch its node off. `lacks`:
-    the other members that could not start it, each with something that it needs and the member lacks (core/model/needs).
-    `bound`: the first such need, if all other members lack one.
+    - `state`: running, suspended, starting, none, in-doubt, or lost (the VM's node is lost).
+    - `instances`, `troubles`: the members' reports about the VM, by node.
+    - `owed`: True if the VM should run, but no node is starting it.
+    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, manager or soon.
+    - `local`: the storages that the VM needs and that no other member reaches.
+    - `pause`: why the VM is suspended, if known, as a value of `Pause`.
+    - `unmanaged`: why the VM's node would no longer adopt the VM.
+    - `others`: the node and UUID of each different VM that has the same name.
+    - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
+    - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
+    - `lacks`: the other members that could not start the VM, each with a need of the VM that it lacks (core/model/needs).
+    - `bound`: the first need in `lacks`, if `lacks` includes all other members.
     """
 
     placed: Placed
@@ -65,10 +76,12 @@ class VmStatus:
 
 @dataclass(frozen=True, slots=True)
 class CarrierStatus:
-    """A node that can run VMs. `capacity`: None if unknown.
+    """The status of a node that can run VMs.
 
-    `why` it gets no new VMs: left, no-quorum (this node has none), maintenance, disallowed, hypervisor-silent, settings, or ''.
-    `free_kib`, `vms`: they count all VMs that have their memory there or will have it.
+    - `why`: why the node gets no new VMs, or ''. The values are left, no-quorum (the reporting node has no quorum),
+      maintenance, disallowed, hypervisor-silent and settings.
+    - `capacity`: the node's capacity; None if unknown.
+    - `free_kib`, `vms`: the free memory and the number of VMs. Both include VMs that will start on or move to the node.
     """
 
     node: NodeId
@@ -83,7 +96,10 @@ class CarrierStatus:
 
 @dataclass(slots=True)
 class Sight:
-    """Members' reports about the selected VMs. `refused`: VMs of lost nodes that fit on no node; None until it is needed."""
+    """The members' reports about the selected VMs.
+
+    `refused` holds the VMs of lost nodes that fit on no node. It is computed on first use, and is None until then.
+    """
 
     reports: dict[VmName, dict[NodeId, Report]] = field(default_factory=lambda: defaultdict(dict))
     troubles: dict[VmName, dict[NodeId, Trouble]] = field(default_factory=lambda: defaultdict(dict))
@@ -113,8 +129,12 @@ def counts_of(s: StatusScope) -> tuple[Counter[str], Counter[str]]:
 
 
 def waiting(s: StatusScope) -> dict[str, list[VmName]]:
-    """Return, by reason, the VMs that should run and that no node is starting. Also VMs that no other node could start
-    (UNKEPT, BOUND), and VMs that a member suspended and that the ledger does not start (UNPLACED)."""
+    """Return the names of the VMs that need attention, grouped by reason.
+
+    - VMs that should run, but that no node is starting.
+    - VMs that no other node could start (UNKEPT, BOUND).
+    - VMs that a member has suspended, and that the ledger does not mark as running (UNPLACED).
+    """
     return _survey(s)[1]
 
 
@@ -137,8 +157,11 @@ def _survey(s: StatusScope) -> tuple[Counter[str], dict[str, list[VmName]]]:
 
 
 def _unplaced(s: StatusScope) -> list[VmName]:
-    """Return the VMs that were started on a node without a lease. The node suspended them, and only a running VM is adopted, or
-    counts as started again after its user shut it down."""
+    """Return the VMs that stay suspended because a user started them on a node that had no lease.
+
+    The node suspended such a VM, and resumes it only if the ledger marks it as running. But the master has not adopted the
+    suspended VM, or still records it as shut down.
+    """
     found = set[VmName]()
     for node in sorted(s.group.present):
         for report in s.group.peers[node].inventory.instances:
@@ -250,7 +273,10 @@ def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, t
 
 
 def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
-    """Return the VMs of lost nodes that fit on no node, with refusals. As in the master's plan, they compete for capacity."""
+    """Return the VMs of lost nodes that fit on no node, with the reasons.
+
+    All VMs of lost nodes are planned together, so that they compete for capacity as they do in the master's plan.
+    """
     ledger = s.replica.ledger
     lost = {node for node in ledger.holders() if not presence.here(s, node) and ledger.proven(node) is not None}
     rows = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and set(row.holders) <= lost]

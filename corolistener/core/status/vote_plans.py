@@ -67,10 +67,12 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
 
 
 def _check_gapless(roster: Roster, *lists: Votes) -> None:
-    """Refuse a step during which quorum could be lost. The nodes announce votes and expected votes in any order, so the lower
-    vote count must reach the higher quorum.
+    """Refuse a step during which quorum could be lost.
 
-    The members must also be a majority without the device, because the ledger needs their disks.
+    During a step, the nodes announce their new votes and expected votes in any order. So the worst case is checked: the lower
+    of the old and new vote counts must reach the higher of the old and new quorums.
+
+    The members must also be a majority without the quorum device, because the device cannot store the ledger.
     """
     here = min(sum(votes[node] for node, seat in roster.seats.items() if seat.member) for votes in lists)
     total = max(sum(votes.values()) for votes in lists)
@@ -83,8 +85,10 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
 
 
 def for_removal(roster: Roster) -> Votes:
-    """Return the change of votes after which the other nodes no longer expect this node. two_node and quorum devices need one
-    vote on each node, so nothing changes with them."""
+    """Return the change of votes after which the other nodes no longer expect this node's vote.
+
+    With `two_node` or a quorum device, every node must keep one vote, so the change is empty.
+    """
     return {} if roster.two_node or roster.device else {roster.me: 0}
 
 

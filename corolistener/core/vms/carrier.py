@@ -7,8 +7,13 @@ from corolistener.ids import Instant, Ticket
 
 @dataclass(slots=True)
 class Watchdog:
-    """The hardware watchdog. `timeout_ms`: 0 without a watchdog. `feeding`: the feed in flight. `starving`: since when this
-    node does not feed it, so that the machine is reset. `disarming`: it is being disarmed."""
+    """The state of the hardware watchdog.
+
+    - `timeout_ms`: the watchdog's timeout; 0 if the node has no watchdog.
+    - `feeding`: the ticket of the feed action in flight.
+    - `starving`: the time at which this node stopped feeding the watchdog, so that the watchdog resets the machine.
+    - `disarming`: True once this node has begun to disarm the watchdog.
+    """
 
     timeout_ms: int = 0
     feed_at: Instant = Instant(0)
@@ -21,7 +26,10 @@ class Watchdog:
 
 @dataclass(slots=True)
 class Leaving:
-    """The state of a graceful leave. `emptying`: when this node began to wait for its VMs to go; None if it is not leaving."""
+    """The state of a graceful leave.
+
+    `emptying` is the time at which this node began to wait for its VMs to move or shut down; None if the node is not leaving.
+    """
 
     emptying: Instant | None = None
     staying: Instant | None = None

@@ -31,7 +31,7 @@ def asked(s: VmsScope, now: Instant) -> None:
 
 
 def proceed(s: VmsScope, now: Instant) -> None:
-    """Request maintenance for this node until the ledger contains it, then wait until the VMs here are gone."""
+    """Advance a graceful leave: request maintenance for this node until the ledger records it, and wait until no VM is left."""
     if s.departure.emptying is None or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
     if empty(s, now) and not needed(s, now):
@@ -62,9 +62,9 @@ def empty(s: VmsScope, now: Instant) -> bool:
 
 
 def told_at_rest(s: VmsScope) -> bool:
-    """Return True if the other members know that all VMs here are suspended or gone, or if this node is in no view.
+    """Return True if this node has reported all its VMs as suspended or gone, or if this node is in no view.
 
-    A foreign instance may run: it only has the name of a VM of the ledger.
+    A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
     """
     told, rows = s.instances.told, s.replica.ledger
     if not s.config.care.hypervisor or s.me not in s.group.peers or not s.group.joined:
@@ -77,8 +77,9 @@ def told_at_rest(s: VmsScope) -> bool:
 def needed(s: VmsScope, now: Instant) -> bool:
     """Return True if other leaving nodes still have VMs and would lose quorum without this node.
 
-    Without quorum their guests would be suspended during their shutdown. Leaving nodes without VMs leave in the order of their
-    ids, so that they do not all leave at once. This node stays at most `STAY_MS`: the others need no more time than that.
+    Without quorum, those nodes would suspend their guests in the middle of the guests' shutdown. Leaving nodes without VMs
+    leave in the order of their ids, so that they do not all leave at once. This node stays for at most `STAY_MS`, which is
+    enough for the other nodes to shut down their VMs.
     """
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
         return False
@@ -93,5 +94,5 @@ def needed(s: VmsScope, now: Instant) -> bool:
 
 
 def deadline(s: VmsScope) -> list[Instant]:
-    """Return the time at which this node no longer stays for other leaving nodes."""
+    """Return the time at which this node stops waiting for other leaving nodes that need its vote."""
     return [Instant(s.departure.staying + STAY_MS)] if s.departure.staying is not None else []

@@ -9,7 +9,9 @@ from corolistener.ids import VmName
 
 def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if this leaving node must destroy the instance now, so that other nodes can lock the image and start the VM.
-    They start it only if its placement is committed. Until then the instance stays."""
+
+    Other nodes start a VM only if its placement is committed, so the instance is kept until that commit.
+    """
     return _would_lock(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
 
 
@@ -19,12 +21,17 @@ def leaves_locks(s: VmsScope) -> bool:
 
 
 def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
-    """Return True if other nodes may start this VM after `Farewell`, by this node's replica of the ledger, committed or not.
+    """Return True if the instance holds an image lock that other nodes may need to start the VM after this node's `Farewell`.
 
-    From then on the instance's memory is outdated, so nothing is lost. No node starts a VM that is shut down. A rogue
-    instance belongs to its user. An instance that was already outdated does not delay the leave. A node that no other node
-    hears keeps its instances, because its `Farewell` has no effect. `ring_nodes` counts because a node may be alone in the
-    group between two rings, and the members of the next ring hear it.
+    The answer is based on this node's replica of the ledger, including uncommitted changes. Destroying such an instance loses
+    nothing, because its memory is outdated as soon as another node starts the VM.
+
+    The result is False in these cases:
+    - The ledger records the VM as shut down, so no node will start it.
+    - The instance is rogue or foreign, so it belongs to its user.
+    - The VM is already placed on another node. Such an outdated instance does not delay the leave.
+    - This node is alone, so no node receives its `Farewell`. Nodes in `ring_nodes` count as receivers too: during a ring change
+      this node can be alone in the group, yet the members of the next ring receive the message.
     """
     row = s.replica.ledger.placements.get(name)
     heard = s.mode is Mode.LEAVING and len({*s.group.here, *s.group.ring_nodes}) > 1 and s.replica.ledger.panic is None

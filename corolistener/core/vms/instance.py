@@ -49,32 +49,48 @@ CAUSE_MS = 3000
 class Instance:
     """One VM's instance on this node, and everything that decides the next operation on it.
 
-    `state`: as the hypervisor reported it; None if there is no instance. `doubt`: `state` may be outdated. `generation`: the
-    generation in which it was started; 0 if unknown. `rogue`: it is a rogue instance. `ended`: its user shut it down, and the
-    ledger does not show that yet. `started`: the generation that the current operation gives it. `definition`: the VM's last
-    definition that every member has received. `arriving`: it is suspended because its memory is still in transfer from another
-    node, as far as this node knows. It runs by itself when the transfer is complete.
+    - `state`: the state that the hypervisor reported; None if there is no instance.
+    - `doubt`: True if `state` may be outdated.
+    - `generation`: the generation in which the instance was started; 0 if unknown.
+    - `rogue`: True if a user started the instance although the VM belongs on another node.
+    - `ended`: True if the user shut the VM down, and the ledger does not record that yet.
+    - `started`: the generation that the current operation assigns to the instance.
+    - `definition`: the VM's last definition that every member has received.
+    - `arriving`: True if the instance seems to be paused for an incoming migration, after which it runs by itself.
 
-    End: `ended_at`: since when it is gone for an unknown cause. `ended_running`: it ran until then. `assumed`: the last crash
-    is an assumption, because no cause was reported in time. `crash_untold`: the crash is not logged yet.
+    Ends and failures:
+    - `ended_at`: when the instance disappeared, while the cause is unknown. `ended_running` is True if it was running then.
+    - `assumed`: True if the last end was counted as a crash only because no cause was reported in time.
+    - `crashes`: the number of crashes since `crashed_at`.
+    - `crash_untold`, `pause_untold`: True if the last crash, or the last pause, is not logged yet.
+    - `why`: why the last operation failed.
+    - `exhausted`: the generation in which this node promises not to retry, so that the master may place the VM elsewhere.
 
-    Pause: `pause`: why it is suspended. `labelled`: it has the label of a pause by its user. `ours`: this node requested the
-    suspension. `woken`: an operator ended the user's pause. `unseen`: this node resumed it, and the hypervisor has reported
-    nothing since. The next report may be older than the resume. `pauses`: number of pauses in a row that failures caused, the
-    last one at `paused_at`. `again_at`: no resume and no start before this time. `elsewhere`: the generation in which another
-    node should try. `pause_untold`: the pause is not logged yet. `marks`: how many times in a row a label did not stay.
+    Pauses:
+    - `pause`: why the instance is suspended.
+    - `labelled`: True if the instance has the label "paused by its user".
+    - `ours`: True if this node requested the suspension.
+    - `woken`: True if an operator ended the user's pause.
+    - `unseen`: True from a resume by this node until the hypervisor's next report, which may predate the resume.
+    - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
+    - `again_at`: the earliest time for the next resume or start.
+    - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
+    - `marks`: the number of consecutive label writes that the hypervisor's reports have not confirmed.
 
-    Failures: `crashes`: number of crashes since `crashed_at`. `why`: why the last operation failed. `exhausted`: the generation
-    in which this node does not try again. That is a promise to the master, which may then place the VM elsewhere.
-    `immovable`: why the hypervisor would refuse to migrate it.
-    Shutdown: `asked_at`: when the guest was asked to shut down. `former`: until then, a former daemon process may have caused
-    an end. `stopping`: an operator wants the VM to stay down. Migration: `tried`: the last move. `stuck`: why it failed.
-    `unmoved`: why the last move failed, also after the master has ended this move.
+    Shutdown and migration:
+    - `asked_at`: when the guest was asked to shut down.
+    - `former`: if the instance ends before this time, the end is attributed to the previous daemon process.
+    - `stopping`: True if an operator wants the VM to stay down.
+    - `tried`: the generation and the destination of the last attempted move.
+    - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
+    - `immovable`: why the hypervisor would refuse to migrate the instance.
 
-    Adoption: `unheard`: no other node knew of the VM when this node suspended it. `fresh`: the generation in which its memory
-    is up to date without a label (rogues.up_to_date). `unmanaged`: why the settings or the metadata forbid adoption. `let_go`:
-    the metadata forbids it. `foreign`: the ledger does not know the VM and it must not be adopted, or it only has the name of a
-    VM of the ledger. This node changes nothing on it, except to undo its own earlier changes (rogues.amends).
+    Adoption:
+    - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
+    - `fresh`: the generation for which the instance's memory is up to date, although it has no label (rogues.up_to_date).
+    - `unmanaged`: why the settings or the VM's metadata forbid adoption. `let_go` is True if the metadata forbids it.
+    - `foreign`: True if the VM is not in the ledger, and either must not be adopted or has the name of a VM in the ledger. This
+      node touches a foreign instance only to undo its own earlier changes (rogues.amends).
     """
 
     vm: Vm
@@ -136,7 +152,7 @@ class Instance:
 
     @property
     def there(self) -> bool:
-        """Return True if the other members must know of the instance: it exists, may exist, or ended for an unknown cause."""
+        """Return True if the instance belongs in the inventory: it exists, may exist, or ended for an unknown cause."""
         return self.state is not None or self.doubt or self.risky or self.ended_at is not None
 
     def ends_by_us(self, now: Instant) -> bool:
@@ -154,7 +170,7 @@ class Instance:
 
     @property
     def quiet(self) -> bool:
-        """Return True if the instance certainly does not run, and nothing in flight can change that. A foreign one may run."""
+        """Return True if the instance is certainly not running (or is foreign), and nothing in flight can make it run."""
         if self.foreign:
             return not self.risky
         return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.busy)
@@ -201,7 +217,11 @@ class Instance:
         self.ticket, self.operation, self.started = ticket, operation, generation
 
     def end(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
-        """Record the outcome. A failed start or resume may have worked. Suspends are retried soon: the VM must not run."""
+        """Record the outcome of the operation in flight.
+
+        A start or resume that is reported as failed may still have taken effect, so the state is then in doubt. A failed
+        suspend is retried with the shortest back-off, because the VM must not keep running.
+        """
         self.ticket = None
         match outcome.result:
             case Result.SUPERSEDED:
@@ -215,7 +235,7 @@ class Instance:
                     self.marks += 1  # reset when the hypervisor reports the label
                     self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))
             case _ if self.operation is Operation.MIGRATE:
-                # The hypervisors report where the VM is now. After a timeout the migration may still be in flight.
+                # Later hypervisor reports will show where the VM is. After a timeout, the migration may still be running.
                 self.stuck, self.retry_at = outcome.why or outcome.result.value, now
                 self.doubt = self.doubt or outcome.result is Result.TIMED_OUT
             case _:
@@ -253,12 +273,12 @@ class Instance:
         self.stopping, self.asked_at = False, None
 
     def becomes(self, vm: Vm) -> None:
-        """Give the record to another VM that has this name now. Forget how the former VM ended, and its failures."""
+        """Reuse this record for a different VM with the same name. Clear the previous VM's end state and failures."""
         self.vm, self.ended, self.ended_at, self.assumed = vm, False, None, False
         self.asked_again()
 
     def vanished(self, own: bool, now: Instant) -> None:
-        """Record that the instance is gone. Unless this node caused that (`own`), the VM waits until the cause is known."""
+        """Record that the instance is gone. Unless this node ended it (`own`), delay a restart until the cause is reported."""
         if not own and self.state is not None and not self.arriving and not self.stopping:
             leaves = self.operation is Operation.MIGRATE and self.tried is not None
             self.ended_at, self.ended_running = now, self.ran and not leaves
@@ -341,6 +361,6 @@ class Instance:
             case Pause.USER:
                 return None if self.labelled else Operation.MARK
             case Pause.PANICKED:
-                return Operation.DESTROY  # only a new start helps
+                return Operation.DESTROY  # a guest whose kernel has panicked cannot be resumed, only restarted
             case _:
                 return Operation.RESUME

@@ -18,20 +18,24 @@ TIMING, NEVER = Timing(), Instant(0)
 
 @dataclass(slots=True)
 class Instances:
-    """All VM instances on this node. `known`: the hypervisor has listed them and answers. `held`: they stay suspended until the
-    ledger of a primary view is committed and this node is admitted. `told`: the last inventory that this node sent."""
+    """All VM instances on this node.
+
+    - `known`: True if the hypervisor answers and has listed the instances.
+    - `held`: True if the instances must stay suspended until this node is admitted to a primary view with a committed ledger.
+    - `told`: the last inventory that this node sent.
+    """
 
     vms: dict[VmName, Instance] = field(default_factory=dict)
     known: bool = False
     met: bool = False
     """The hypervisor has listed the instances at least once."""
     young_until: Instant = Instant(0)
-    """The time until which a pause may be the result of a request of the former daemon process."""
+    """Until this time, no pause is attributed to a user, because the previous daemon process may have requested the pause."""
     held: bool = False
     taken_in: bool = False
     """This process was admitted to a view whose ledger is committed."""
     since: Instant | None = None
-    """The time since which no VM may run here; None while VMs may run."""
+    """The time at which this node lost the right to run VMs; None while it has that right."""
     defined: dict[VmName, str] = field(default_factory=dict)
     """The UUID of every VM that is defined here, whether it runs or not."""
     saved: dict[VmName, int] = field(default_factory=dict)
@@ -44,7 +48,8 @@ class Instances:
     begun: int = 0
     """Counts the operations that have begun."""
     upto: int = 0
-    """Ledger index of the last change to a VM that is or belongs here. If this index is committed, all their rows are."""
+    """The ledger index of the last change to any VM that runs or is placed on this node. Once this index is committed, the
+    placements of all those VMs are committed."""
     waiting: set[VmName] = field(default_factory=set)
     """The VMs that belong here and do not run, or that are moving. Inventories of other members may affect them."""
     compared: Memo = field(default_factory=Memo)
@@ -66,7 +71,7 @@ class Instances:
         )
 
     def tell(self, told: Inventory) -> None:
-        """Record the inventory that the other members get now."""
+        """Record the inventory that is being sent to the other members."""
         self.told = told
         self.compared.clear()
 
@@ -125,8 +130,12 @@ class Instances:
         now: Instant = NEVER,
         timing: Timing = TIMING,
     ) -> None:
-        """Record the hypervisor's report on one instance. `spread`: the definitions that every member has received. `coming`:
-        the VMs that are moving to this node. `steady`: this node has no reason to suspend its VMs."""
+        """Record the hypervisor's report on one instance.
+
+        - `spread`: the definitions that every member has received.
+        - `coming`: the VMs that are moving to this node.
+        - `steady`: True if this node has no reason to suspend its VMs.
+        """
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
         if not instance.vm.is_same(observed.vm.uuid):
             instance.gone()
@@ -151,12 +160,14 @@ class Instances:
             self.turn += 1
 
     def gone(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
-        """Record that an instance has ended. `by_user`: whether its user ended it; None if the cause is not known yet.
+        """Record that an instance has ended.
 
-        An end that this node requested is not attributed to the user. An instance that was known to be gone has not ended
-        again: the report is late, and is about an instance that was destroyed before the next start, even if that start is in
-        doubt. Each end has one cause, and the VM waits until it is known. If an end was assumed to be a crash and turns out to
-        be caused by the user before the next start, the crash is no longer counted.
+        `by_user` is True if the VM's user ended the instance, and None if the cause is not known yet. These rules apply:
+        - An end that this node requested is not attributed to the user.
+        - If the instance is already recorded as gone, the report does not count as a second end. It is a late report about the
+          earlier instance, even if a start with an uncertain outcome has been attempted since.
+        - Each end has exactly one cause, and the VM is not restarted while this node waits for that cause.
+        - If an assumed crash turns out, before the next start, to be a shutdown by the user, the crash is no longer counted.
         """
         instance = self.vms.get(name)
         self.turn += 1

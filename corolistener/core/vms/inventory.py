@@ -16,8 +16,13 @@ NOTHING: Mapping[VmName, str] = MappingProxyType({})
 def inventory(
     instances: Instances, ledger: Ledger, me: NodeId, unkept: Mapping[VmName, str] = NOTHING, all_named: bool = True
 ) -> Inventory:
-    """Return the inventory. It omits a foreign instance, unless its user made it unmanaged or its name is in the ledger.
-    `unkept`: why definitions cannot be stored. `all_named` False: it also omits VMs that no ledger knows (unlisted.named)."""
+    """Return this node's inventory.
+
+    A foreign instance is included only if its user made it unmanaged, or if its name is in the ledger.
+
+    - `unkept`: for each VM whose definition cannot be stored, the reason.
+    - `all_named`: if False, VMs that have never been in a ledger are omitted (unlisted.named).
+    """
     rows = ledger.placements
     there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
     told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
@@ -68,7 +73,11 @@ def _report(instance: Instance, unkept: str) -> Report:
 
 
 def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:
-    """Return the ledger's VMs that are defined here but do not run, and the ledger's names that other VMs here have."""
+    """Compare the VMs that are defined here but have no instance with the ledger, and return two lists.
+
+    The first list names those VMs that are in the ledger. The second list has the name and UUID of each such VM whose name
+    belongs to a different VM in the ledger.
+    """
     dormant, blocked = set[VmName](), list[tuple[VmName, str]]()
     for name, uuid in instances.defined.items():
         if (instance := instances.vms.get(name)) is not None and instance.there:

@@ -1,7 +1,8 @@
 """The cause of a pause: this node, the VM's user, a job of the hypervisor, or a failure of the VM (safety.md, rule 11).
 
-If the cause is not certain, the node treats the pause as its own and ends it with the next lease. A VM that stays suspended
-for ever after an outage is worse than a pause that its user must request again."""
+If the cause is uncertain, the node assumes that it suspended the VM itself, and resumes the VM once it has a lease. At worst, a
+user must then pause the VM again. That is better than a VM that stays suspended forever after an outage.
+"""
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
@@ -19,13 +20,18 @@ TROUBLES = {
 HOLD_MS = 60_000
 """How long a VM must run after a pause until it is considered recovered (ms)."""
 YOUNG_MS = 5000
-"""How long a new daemon attributes no pause to a user, from its first VM list (ms). The former process may be the cause."""
+"""For this time (ms) after the first VM list, a new daemon attributes no pause to a user, because the previous daemon process
+may have requested the pause."""
 
 
 def noticed(
     instance: Instance, was: VmState | None, observed: ObservedInstance, steady: bool, now: Instant, timing: Timing
 ) -> None:
-    """Record the cause of a pause. `was`: the state before. `steady`: this node has no reason to suspend its VMs."""
+    """Record the cause of a pause.
+
+    - `was`: the state of the instance before this report.
+    - `steady`: True if this node has no reason to suspend its VMs.
+    """
     had, instance.labelled = instance.pause, observed.pause is Pause.USER
     seen, instance.unseen = not instance.unseen, False
     unwritten = instance.unheard and observed.pause is Pause.CALL
@@ -48,7 +54,8 @@ def noticed(
 
 
 def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
-    """Return True if the VM's user requested the pause: it began under the lease, and this node had not requested it."""
+    """Return True if the VM's user requested the pause: the pause began while this node had a lease, and this node did not
+    request it."""
     if was is VmState.SUSPENDED:
         return had is Pause.USER
     return was is VmState.RUNNING and steady and not instance.ours and instance.operation is not Operation.MIGRATE
@@ -68,7 +75,7 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
 
 
 def recovered(instance: Instance, now: Instant) -> bool:
-    """Forget the pauses if the VM has run for `HOLD_MS` since the last one. Return True if there were any to forget."""
+    """Reset the pause counter if the VM has run for `HOLD_MS` since its last pause. Return True if the counter was reset."""
     if not instance.pauses or instance.state is not VmState.RUNNING or now < instance.paused_at + HOLD_MS:
         return False
     instance.pauses, instance.elsewhere = 0, 0

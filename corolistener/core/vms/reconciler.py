@@ -40,7 +40,7 @@ EMPTYING_MS = 180_000
 
 
 def waiting(s: VmsScope, now: Instant) -> bool:
-    """Return True while a new daemon cannot know if it has quorum. The VMs of the former process keep running until then."""
+    """Return True while a new daemon waits to learn whether it has quorum. Existing VMs keep running during this wait."""
     young = not s.lease.ever_held and s.adopt_until is not None and now < s.adopt_until
     return young and s.mode in (Mode.ADOPTING, Mode.RUNNING) and not (s.matched and not s.quorum.quorate)
 
@@ -82,13 +82,15 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
         case DefinitionSeen(name, uuid, memory):
             rogues.seen(s, name, uuid, memory)
     rogues.judge(s, sure=False)
-    if not s.lease.ever_held:  # then these VMs belong to a former daemon process of this boot
+    if not s.lease.ever_held:  # before the first lease, any VMs here were left by a previous daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
 
 
 def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
-    """Request a new pass if a member's inventory is about a VM that waits here. If VMs have different
-    start orders, every inventory matters."""
+    """Request a new reconcile pass if a member's inventory mentions a VM that is waiting on this node.
+
+    If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
+    """
     peer, waiting = s.group.peers.get(sender), s.instances.waiting
     if not waiting or peer is None:
         return
@@ -130,8 +132,13 @@ def reconcile(s: VmsScope, now: Instant) -> None:
 class Conditions:
     """The values that are the same for all instances in one pass.
 
-    `may_run`: this node has a lease. `upto`: the committed index. `ready`: this node is admitted. `mine`: the VMs that are
-    placed here. `ending`: see `stopping`. `worthless`: see `abandoned`."""
+    - `may_run`: True if this node has a lease.
+    - `upto`: the committed ledger index.
+    - `ready`: True if this node is admitted.
+    - `mine`: the VMs that are placed on this node.
+    - `ending`: True if this leaving node must shut down its VMs (see `stopping`).
+    - `worthless`: True if other nodes may have started this node's VMs (see `abandoned`).
+    """
 
     may_run: bool
     upto: int
@@ -202,7 +209,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
 def _by_departure(
     s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, target: Target
 ) -> Target:
-    """Return another target if the instance must end, because this node leaves or counts as lost. Else return `target`."""
+    """Return DESTROY or END if the instance must end because this node is leaving or counts as lost; otherwise `target`."""
     kept = instance.quiet and rogues.unheard(s, instance, row)
     if instance.quiet and ((given.worthless and not kept) or image_locks.locks(s, name, instance)):
         return Target.DESTROY
@@ -210,8 +217,10 @@ def _by_departure(
 
 
 def abandoned(s: VmsScope, now: Instant) -> bool:
-    """Return True if the other nodes may have a proof by timeout that no VM runs here. They may then start the VMs, so the
-    suspended instances may be outdated. These also hold the image locks that the other nodes need (decisions/0010)."""
+    """Return True if this node has had no lease for long enough that other nodes may start its VMs (proof by timeout).
+
+    The suspended instances then count as outdated. They also hold image locks that the other nodes need (decisions/0010).
+    """
     over = _abandoned_at(s)
     return over is not None and now >= over
 
@@ -226,7 +235,10 @@ def _abandoned_at(s: VmsScope) -> Instant | None:
 
 
 def least_ms(s: VmsScope) -> int | None:
-    """Return how long after the end of its lease (ms) a timeout may prove that this node runs no VM; None if never."""
+    """Return the shortest time (ms) from the end of this node's lease to a proof by timeout that the node runs no VM.
+
+    Return None if no proof by timeout is possible.
+    """
     since = replace(admission.announced(s), lease_ms=0)
     waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.care.proofs]
     return min((each for each in waits if each is not None), default=None)
@@ -339,7 +351,7 @@ def say(s: VmsScope, now: Instant) -> None:
 
 
 def _overtaken(s: VmsScope, told: Inventory) -> bool:
-    """Return True if the master waits for a new inventory, because the row of a VM here has changed since the last one."""
+    """Return True if the master needs a new inventory, because the placement of a VM here changed after `told` was sent."""
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
         return False
@@ -352,7 +364,7 @@ def _overtaken(s: VmsScope, told: Inventory) -> bool:
 
 
 def stopping(s: VmsScope, now: Instant) -> bool:
-    """Return True if this leaving node must shut down its VMs, because they cannot, or must not, be moved off in time."""
+    """Return True if this leaving node must shut down its VMs: the settings require that, or the VMs cannot move in time."""
     how = s.config.care.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
         return False
@@ -360,7 +372,7 @@ def stopping(s: VmsScope, now: Instant) -> bool:
 
 
 def nobody_takes(s: VmsScope) -> bool:
-    """Return True if no member can take VMs, because all others leave or are in maintenance. It is then useless to wait."""
+    """Return True if waiting for VMs to move is useless, because all other members are leaving or in maintenance."""
     maintenance = s.replica.ledger.maintenance
     able = [node for node in s.group.present if node not in maintenance and s.group.peers[node].capacity is not None]
     return s.me in maintenance and not able and not any(row.to for row in s.replica.ledger.on(s.me))

@@ -13,11 +13,12 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 def judge(s: VmsScope, sure: bool) -> None:
-    """Determine which instances are foreign, and which have the newest memory of their VM. `sure`: this node has a lease and an
-    open ledger.
+    """Determine which instances are foreign, and which have the newest memory of their VM.
 
-    This happens with each report of the hypervisor too, because another member may adopt a reported VM before this node has a
-    lease. Afterwards the placement no longer shows that no other node knew the VM.
+    `sure` is True if this node has a lease and an open ledger.
+
+    This function also runs after each report of the hypervisor, even without a lease. Waiting for a lease would be too late:
+    another member can adopt a reported VM first, and the ledger then no longer shows that the VM was unknown to other nodes.
     """
     for name, instance in s.instances.vms.items():
         _judge(s, name, instance, sure)
@@ -27,7 +28,8 @@ def judge(s: VmsScope, sure: bool) -> None:
 def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     """Determine whether the instance is foreign.
 
-    An instance with our label was managed. Only a committed change makes it foreign: until then another node may start its VM.
+    A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only when the removal
+    of its VM from the ledger is committed, because until then another node may still start the VM.
     """
     ledger, upto = s.replica.ledger, replication.committed(s)
     row = ledger.placements.get(name)
@@ -48,8 +50,11 @@ def listed(s: VmsScope, defined: tuple[tuple[VmName, str], ...], saved: tuple[tu
 
 
 def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
-    """Record a new or removed definition, or a change of the VM's saved memory. If a VM belongs here and its definition is
-    gone, a user removed it: this daemon undefines only other VMs."""
+    """Record a new or removed definition, or a change of the VM's saved memory.
+
+    If the definition of a VM that is placed on this node disappears, a user must have removed it, because this daemon never
+    undefines such a VM.
+    """
     instances, row = s.instances, s.replica.ledger.placements.get(name)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
     was = instances.defined.pop(name, "")
@@ -62,8 +67,11 @@ def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
 
 
 def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
-    """Return the next operation to undo this node's changes to a foreign instance: resume it, or remove its label. If another
-    member has an instance of the same VM, this one is not resumed, because only the user can decide which one must run."""
+    """Return the next operation to undo this node's changes to a foreign instance: resume it, or remove its label.
+
+    The local instance is not resumed if another member has an instance of the same VM, because only the user can decide which
+    of the two instances should run.
+    """
     if instance.ticket is not None or now < instance.retry_at:
         return None
     if instance.state is VmState.SUSPENDED and (instance.operation is Operation.SUSPEND or instance.pause is Pause.NODE):
@@ -78,8 +86,11 @@ def alone(s: VmsScope, vm: Vm, node: NodeId) -> bool:
 
 
 def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
-    """Return True if this node knows of no other node that runs or would start the VM: the instance has no label, and the VM
-    is not in the ledger or is shut down there. So its memory stays up to date while this node is lost (safety.md, rule 13)."""
+    """Return True if, according to this node's data, no other node runs the VM or would start it.
+
+    That is the case if the instance has no label, and the ledger either lacks the VM or records it as shut down on this node.
+    The instance's memory then stays up to date even while this node is lost (safety.md, rule 13).
+    """
     free = row is None or (row.node == s.me and not (row.on or row.to or row.frozen))
     return free and not (instance.generation or instance.rogue or instance.foreign)
 
@@ -97,9 +108,11 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
 
 
 def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
-    """Return True if the instance is rogue: it runs or is starting, and this daemon did not start it. If two instances run
-    during a move, the rogue instance lacks the placement's label. If the labels do not decide, the instance on the source node
-    is rogue."""
+    """Return True if the instance is newly found to be rogue: it is running or starting, but this daemon did not start it.
+
+    If the VM runs on both nodes of a move, the instance that is not labelled with the placement's generation is rogue. If both
+    instances or neither have that label, the instance on the source node is rogue.
+    """
     if instance.rogue or not (instance.state is VmState.RUNNING or _is_started(instance)):
         return False
     if s.me not in row.holders:
@@ -113,8 +126,10 @@ def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) 
 
 
 def _is_started(instance: Instance) -> bool:
-    """Return True if the hypervisor is starting the instance without a request of this node. Such an instance must not count as
-    outdated: this node would suspend and destroy it while its user starts it."""
+    """Return True if the hypervisor is starting the instance although this daemon did not request that.
+
+    Such an instance must not count as outdated. Otherwise this node would suspend and destroy it while its user is starting it.
+    """
     ours = instance.generation or instance.risky or instance.doubt
     return instance.state is VmState.SUSPENDED and instance.pause is Pause.STARTING and not ours
 

@@ -13,10 +13,14 @@ from corolistener.ids import Instant, VmName
 def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
     """Return the reason why this VM must not be started here now, or '' if it may be started.
 
-    The UUID identifies the VM, not the name (`uuid` '': only the name is known). A VM that the ledger does not know may start,
-    but it must not take the name of a managed VM or write to its disks (`sharing`: the VMs that use one of the same disks).
-    A VM that the ledger knows needs the lease and one of these: a committed placement on this node, a live migration to this
-    node, or a start by this daemon that is in flight. A panic forbids nothing: it stops the daemons, not people.
+    - `uuid`: identifies the VM. If it is '', the VM is looked up by name.
+    - `sharing`: the VMs that share a disk with this VM.
+
+    A VM that is not in the ledger may start, unless it has the name of a managed VM or would write to the disks of a managed
+    VM. A VM in the ledger may start only if this node has a lease. The VM also needs a committed placement on this node, a live
+    migration to this node, or a start by this daemon that is in flight.
+
+    A panic does not block a start: it stops the decisions of daemons, not the actions of people.
     """
     rows = s.replica.ledger.placements
     row = rows.get(s.replica.ledger.names.get(uuid, name))
@@ -29,7 +33,9 @@ def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: 
             return "this node has no lease: no quorum confirms that it may run vms"
         instance = s.instances.vms.get(row.vm.name)
         if instance is not None and instance.ticket is not None and instance.operation in (Operation.START, Operation.RESUME):
-            return ""  # the lane has just checked the lease, and the row was committed at the request
+            # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
+            # the start was requested.
+            return ""
         if why := _displaced(s, row, instance):
             return why
     others = [other for other in map(rows.get, sharing) if other is not None and other is not row]

@@ -25,7 +25,7 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
 
 
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
-    """Return whether only other VMs can delay the start of this VM."""
+    """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
     return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
@@ -50,7 +50,10 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
 
 
 def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
-    """Return a report of an instance of this VM, first from its own node. While any member has one, the VM is not started."""
+    """Return a member's report of an instance of this VM, preferring the node on which the VM is placed.
+
+    The VM is not started while any member reports an instance of it.
+    """
     instance = inventories[row.node].instance_of(row.vm)
     return instance or next((found for said in inventories.values() if (found := said.instance_of(row.vm)) is not None), None)
 

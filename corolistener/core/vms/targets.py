@@ -18,9 +18,12 @@ def target_of(
 ) -> Target:
     """Return the target of an instance whose VM has the placement `placed`.
 
-    `may_run_vms`: this node has a lease. `held`: it has lost a lease since it was last admitted. `committed`: the placement is
-    committed in an open ledger. Other placements start, resume and destroy nothing. `due`: the VM may be started now.
-    `other`: the report of the other side of a migration.
+    - `may_run_vms`: True if this node has a lease.
+    - `held`: True if this node has lost a lease since it was last admitted.
+    - `committed`: True if the placement is committed in an open ledger. An uncommitted placement never causes an instance to be
+      started, resumed or destroyed.
+    - `due`: True if the VM may be started now.
+    - `other`: during a migration, the other node's report on its instance.
     """
     here = committed and placed is not None and placed.node == me
     if not may_run_vms or (instance.rogue and (not here or placed is None or placed.to)):
@@ -51,10 +54,11 @@ def target_of(
 
 
 def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
-    """Return the target of an instance while its VM moves to another node. Neither side starts or resumes anything.
+    """Return the target of an instance while its VM moves to another node. Neither node starts or resumes the VM.
 
-    The source destroys a suspended instance if the destination runs the VM. The destination does so if the source reports a
-    failed migration. If both are suspended, both end: no node knows which memory fits the disk (core/recovery/migration).
+    The source destroys its suspended instance if the destination runs the VM. The destination destroys its suspended instance
+    if the source reports a failed migration. If both instances are suspended, both end up destroyed, because it is unknown
+    which instance's memory matches the disk (core/recovery/migration).
     """
     if me == placed.node:
         if not placed.live:

@@ -30,7 +30,10 @@ def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
 
 
 def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
-    """Return True if another node should try, because too many resumes failed. The instance stays until a node takes the VM."""
+    """Return True if the VM should be tried on another node, because it has paused too often after being resumed here.
+
+    The suspended instance is kept until another node takes the VM.
+    """
     if instance.elsewhere == row.generation or instance.state is not VmState.SUSPENDED or instance.pause not in TROUBLES:
         return False
     capacity = s.config.care.capacity
@@ -44,7 +47,9 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
         instance.asked_again()
         s.instances.turn += 1
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
-        instance.ended = False  # the ledger has recorded the shutdown (a later start is a new request), or a move caused it
+        # Either the ledger has recorded the shutdown, so that a later start is a new request, or the shutdown was part of a
+        # move.
+        instance.ended = False
         s.instances.turn += 1
     if row.node == s.me:
         _notice_save(s, instance, row)

@@ -1,9 +1,12 @@
-"""VMs that no ledger has ever known, on a new node: they keep running without a lease until the cluster adopts them.
+"""On a new node, VMs that have never been in a ledger keep running without a lease until the cluster adopts them.
 
-The daemons of a new cluster start one after the other, so at first there is no quorum. No node manages the VMs that run in this
-time. No other node would start them, so it is useless to suspend them. This exception must end before other members can adopt
-the VMs. So the node reports them only when it no longer needs the exception: after its first lease, and when the ledger is on
-its disk, where the next daemon process finds it. Rules: safety.md, rule 13."""
+The daemons of a new cluster start one after the other, so at first there is no quorum. The VMs that already run are not managed
+yet. No other node would start them, so they are exempt from suspension.
+
+This exemption must end before other members can adopt the VMs. So the node reports the VMs only when it no longer needs the
+exemption: after it has had its first lease, and has stored the ledger on disk for the next daemon process. Rules: safety.md,
+rule 13.
+"""
 
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Version
@@ -27,22 +30,24 @@ def spared(s: VmsScope, name: VmName, now: Instant) -> bool:
 
 
 def over(s: VmsScope, now: Instant) -> bool:
-    """Return True if the exception has ended: this process had a lease and lost it, or the node leaves after it reported its
-    VMs. All VMs are then suspended."""
+    """Return True if VMs that have never been in a ledger are no longer exempt from suspension.
+
+    The exemption ends when this process loses a lease, or when the node leaves after it has reported its VMs.
+    """
     return (s.lease.ever_held and not s.lease.valid(now)) or (s.mode is Mode.LEAVING and named(s))
 
 
 def named(s: VmsScope) -> bool:
-    """Return True if this node reports VMs that no ledger knows, so that other members may adopt them.
+    """Return True if this node's inventory includes VMs that have never been in a ledger, so that the master may adopt them.
 
-    The node first needs a lease, and a ledger on its own disk. The next daemon process then starts with a ledger and makes no
-    exceptions, so it need not know what this process has reported.
+    A new node reports such VMs only after it has had a lease and has stored a ledger on its disk. A daemon process that starts
+    with a stored ledger exempts no VM from suspension, so it needs no record of which VMs this process has reported.
     """
     return not s.replica.blank or (s.lease.ever_held and s.replica.stored != Version())
 
 
 def responsible(s: VmsScope) -> bool:
-    """Return True if there is, or may be, an instance here that a ledger may know."""
+    """Return True if an instance exists here, or may exist, whose VM could be in the ledger of some node."""
     instances = [(name, instance) for name, instance in s.instances.vms.items() if not instance.foreign]
     return any(
         not unknown(s, name) for name, instance in instances if instance.state is not None or instance.doubt or instance.risky

@@ -36,28 +36,35 @@ def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
 
 
 def suspended(s: VmsScope) -> bool:
-    """Return True if certainly no VM executes here. Without a hypervisor that is certain only if the ledger has no VM here."""
+    """Return True if it is certain that no VM runs on this node.
+
+    On a node without a hypervisor, that is certain only if the ledger places no VM on the node.
+    """
     return s.instances.quiet if s.config.care.hypervisor else not s.replica.ledger.at.get(s.me)
 
 
 def spared(s: VmsScope, now: Instant) -> bool:
-    """Return True if only VMs that no ledger knows execute here, and all others are suspended."""
+    """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
     instances = s.instances
     return instances.known and all(instance.quiet or unlisted.spared(s, name, now) for name, instance in instances.vms.items())
 
 
 def armed(s: VmsScope, timeout_ms: int) -> None:
-    """Record the timeout of the watchdog, 0 without one. The other members must know it."""
+    """Record the watchdog's timeout (0 if there is no watchdog). If the timeout has changed, announce it in a new Hello."""
     s.out.hello = s.out.hello or timeout_ms != s.watchdog.timeout_ms
     s.watchdog.timeout_ms = timeout_ms
 
 
 def disarm(s: VmsScope) -> bool:
-    """Stop the watchdog before `Farewell`, when the ledger has committed it as unarmed. Return True if nothing is left to do.
+    """Disarm the watchdog before `Farewell` is sent. Return True if nothing is left to do.
 
-    The watchdog stays armed if a VM may be moving to this node: `Farewell` is then no proof (proofs.farewell), and no daemon
-    would control that VM. A quarantined (`disallowed`) node may leave too. It would be admitted only after it had
-    destroyed its outdated instances, and a leaving node no longer does that.
+    Normally the node first announces that it has no watchdog, and waits until the ledger has committed that announcement.
+
+    The watchdog stays armed if a VM may be migrating to this node. No daemon would control that VM, so `Farewell` does not
+    count as a proof in this case (proofs.farewell).
+
+    A quarantined (`disallowed`) node does not wait for readmission. Readmission requires the node to destroy its outdated
+    instances, and a leaving node no longer does that.
     """
     if not s.watchdog.timeout_ms or s.watchdog.disarming or (s.replica.open and member_reports.incoming(s, s.me)):
         return True
@@ -67,7 +74,8 @@ def disarm(s: VmsScope) -> bool:
         return True
     unheard = bool(s.quorum.needed) and not s.quorum.holds(s.group.present)
     if unheard and suspended(s) and not s.instances.any:
-        # No VM is here, and without quorum the ledger cannot record the disarming. This avoids a reset during the shutdown.
+        # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
+        # watchdog would reset the node during its shutdown.
         s.watchdog.disarming = True
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True

@@ -1,4 +1,4 @@
-"""Announces an address at once, and twice more for stations that missed it (behaviour, "Becoming master", 1)."""
+"""Announces an address at once, and twice more for machines that missed the first frame (behaviour, "Becoming master", 1)."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from corolistener.effects.addresses.links import Link
 from corolistener.effects.addresses.wire import Speaker
 
 AGAIN_MS = (100, 1000)
-"""Delays of the repetitions after the first frame, which a switch port or a bridge may miss because it is still learning."""
+"""Delays after which an announcement is repeated. A switch port or bridge that is still learning may miss the first frame."""
 
 
 class Announcer:
@@ -19,7 +19,10 @@ class Announcer:
         self._timers: list[asyncio.TimerHandle] = []
 
     def begin(self, ip: Ip) -> str:
-        """Cancel the running series and start a new one. Returns why the first frame was not sent, "" if it was sent."""
+        """Start a new series of announcements for `ip`, and cancel the previous series.
+
+        Returns "" if the first frame was sent, otherwise the reason for the failure.
+        """
         self.cancel()
         loop = asyncio.get_running_loop()
         self._timers = [loop.call_later(after / 1000, self._say, ip) for after in AGAIN_MS]

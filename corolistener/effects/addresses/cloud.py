@@ -36,13 +36,14 @@ AddressAction = HoldAddress | AnnounceAddress | DropAddress
 
 
 class Addresses:
-    """Holds the cloud IP, announces it, and reports what happens to it.
+    """Holds the cloud IP, announces it, and reports changes to its state.
 
-    `cloud` is the configured address; HoldAddress for another one replaces it. `observe` is called with DeviceCame and
-    AddressAppeared at any time. While the address is held, it is also called with AddressConflict and AddressGone (once; then
-    the address is no longer held). An address that `present` found is held and watched only after the next HoldAddress.
+    - `cloud`: the configured address. A HoldAddress action with a different address replaces this setting.
+    - `observe`: the callback for events. It can receive DeviceCame and AddressAppeared at any time, and AddressConflict and
+      AddressGone only while the address is held. AddressGone is reported once, and the address then no longer counts as held.
 
-    While the address is held, it is kept behind the node's own addresses (see `order`).
+    An address that `present` found is held and watched only after the next HoldAddress. A held address is kept after the node's
+    own addresses in the kernel's order (see `order`).
     """
 
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
@@ -125,14 +126,15 @@ class Addresses:
         return Outcome(Result.DONE)
 
     def _drop(self, address: CloudAddress) -> Outcome:
-        """Remove the address from every device. From now on its absence is intended and not reported."""
+        """Remove the address from every device. The removal is intentional, so no AddressGone is reported."""
         ip = ip_address(address.ip)
         self._held = None
         self._announcer.cancel()
         self._watch.end()
         there, link = self._links.copies(ip), self._links.find(address.device)
         if link and ip.version == 6:
-            there.add(Address(link.index, ip.packed, address.prefix, ip.packed))  # the kernel may report it later
+            # The kernel reports new IPv6 addresses with a delay, so the address may exist although it is not in our cache.
+            there.add(Address(link.index, ip.packed, address.prefix, ip.packed))
         removed = self._remove(there)
         elsewhere = [each for each in removed if link is None or each.index != link.index]
         return Outcome(Result.DONE, facts=_removed_from(elsewhere) if removed else (("absent", "yes"),))
@@ -160,7 +162,10 @@ class Addresses:
         return link
 
     def _changed(self) -> None:
-        """Compare the current state with the last one. Events in between may have been lost (see `Links`)."""
+        """Compare the current devices and addresses with the previous state, and handle the differences.
+
+        States are compared because individual kernel notifications can be lost (see `Links`).
+        """
         now, was = self._device(), self._last
         self._last = now
         failed_over, self._failovers = self._links.failovers != self._failovers, self._links.failovers
@@ -169,8 +174,8 @@ class Addresses:
         if now and (was is None or was.index != now.index):
             self._observe(DeviceCame())
         elif self._held and now and (was != now or failed_over) and now.running:
-            # The cable is connected again, a bridge took the MAC of a new port, or a bond uses another cable. The kernel does
-            # not announce the addresses of a bridge above a bond.
+            # Announce the address again: the cable was reconnected, a bridge took the MAC of a new port, or a bond failed over.
+            # The kernel does not announce the addresses of a bridge on top of a bond.
             self._announcer.begin(ip_address(self._held.ip))
         there, known = self._copies(), self._known
         self._known = there

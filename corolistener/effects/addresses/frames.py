@@ -1,4 +1,4 @@
-"""Builds Ethernet frames that announce or query an address, and kernel filters for such frames from other stations. No I/O.
+"""Builds Ethernet frames that announce or query an address, and kernel filters for such frames from other machines. No I/O.
 
 An IPv4 announcement is a broadcast ARP request whose sender and target are the address itself (RFC 5227, 2.3 and 3). Every
 stack must process requests, but protections against cache poisoning often drop unsolicited replies. Linux accepts a request
@@ -7,8 +7,8 @@ another advantage: another holder of the address answers it, and so reveals itse
 
 An IPv6 announcement is an unsolicited neighbour advertisement to all nodes, with the override flag (RFC 4861, 7.2.6).
 
-Questions are the probes of duplicate address detection (RFC 5227, 2.1.1; RFC 4862, 5.4.2). They have no sender address, so they
-change no neighbour cache.
+Queries (see `question`) are the probes of duplicate address detection (RFC 5227, 2.1.1; RFC 4862, 5.4.2). They have no sender
+address, so they change no neighbour cache.
 """
 
 import struct
@@ -42,7 +42,7 @@ def announcement(ip: Ip, mac: bytes) -> bytes:
 
 
 def question(ip: Ip, mac: bytes) -> bytes:
-    """Return a probe frame from `mac` that asks which station has `ip`. The frame does not claim the address."""
+    """Return a probe frame from `mac` that asks which machine has `ip`. The frame does not claim the address."""
     if isinstance(ip, IPv4Address):
         return _arp(mac, sender=bytes(4), target=ip.packed)
     group = IPv6Address("ff02::1:ff00:0").packed[:13] + ip.packed[13:]
@@ -63,7 +63,7 @@ def _icmp(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes)
     message = bytes((kind, 0, 0, 0)) + body
     pseudo = source + destination + struct.pack("!II", len(message), ICMPV6)
     message = message[:2] + struct.pack("!H", _checksum(pseudo + message)) + message[4:]
-    hop_limit = 255  # receivers ignore anything less, because the packet might have come through a router
+    hop_limit = 255  # receivers ignore a lower hop limit, because the packet might have come through a router
     packet = struct.pack("!IHBB", 6 << 28, len(message), ICMPV6, hop_limit) + source + destination + message
     return b"\x33\x33" + destination[12:] + mac + struct.pack("!H", ETHERTYPE_IPV6) + packet
 
@@ -88,11 +88,11 @@ DEAF = struct.pack("=HBBI", RETURN, 0, 0, 0)
 
 
 def foreign(ip: Ip, interface: int) -> bytes:
-    """The filter for incoming frames on `interface` (an index) that state which station has `ip`.
+    """Return a BPF filter that accepts frames in which another machine claims `ip`. `interface` is the device index.
 
-    It never sees our own frames, because a socket that is bound to one protocol receives only incoming frames. It rejects
-    frames of a virtual LAN that is not configured here, because they belong to another network. The kernel has already removed
-    their tag and marked them PACKET_OTHERHOST.
+    Our own frames never reach the filter, because a socket that is bound to one protocol receives only incoming frames. The
+    filter rejects frames of a VLAN that is not configured here, because they belong to another network. It recognizes such
+    frames by the mark PACKET_OTHERHOST, because the kernel has already removed their VLAN tag.
     """
     address = struct.unpack(f"!{len(ip.packed) // 4}I", ip.packed)
     if ip.version == 4:

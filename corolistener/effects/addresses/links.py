@@ -82,7 +82,7 @@ class Links:
         return self._links.get(index)
 
     def ours(self, mac: bytes) -> bool:
-        """Whether one of our own devices has this MAC, so that it does not belong to another station."""
+        """Whether one of our own devices has this MAC, so that it does not belong to another machine."""
         return any(link.mac == mac for link in self._links.values())
 
     def prefixes(self, link: Link, ip: Ip) -> list[int]:
@@ -98,7 +98,7 @@ class Links:
         return order.misplaced(self._addresses, _plain(link, ip, prefix))
 
     def place(self, link: Link, ip: Ip, prefix: int) -> bool:
-        """Put the cloud IP on a device, behind the node's own addresses. `prefix`: the configured length.
+        """Add the cloud IP to a device, ordered after the node's own addresses. `prefix` is the configured prefix length.
 
         Returns False if the address was already placed correctly. Raises OSError with the kernel's message.
         """
@@ -118,7 +118,10 @@ class Links:
         return added
 
     def serve(self, link: Link, ip: Ip, prefix: int) -> None:
-        """Add a route to the cloud IP's subnet, unless an address provides it. Raises OSError with the kernel's message."""
+        """Add a route to the cloud IP's subnet, unless an address of the node already provides that route.
+
+        Raises OSError with the kernel's message.
+        """
         cloud = _plain(link, ip, prefix)
         if ip.version == 4 and prefix != order.ALONE and not order.served(self._addresses, cloud):
             try:
@@ -136,7 +139,7 @@ class Links:
             if refused.errno != errno.EEXIST:
                 raise
             added = False
-            if ip.version == 6:  # another program may have added it without making it deprecated
+            if ip.version == 6:  # another program may have added the address without marking it as deprecated
                 self._requests.ask(Verb.CHANGE, link.index, ip, prefix)
         self._addresses.setdefault(_plain(link, ip, prefix), Traits())
         return added
@@ -144,7 +147,7 @@ class Links:
     def remove(self, link: Link, ip: Ip, prefix: int, peer: bytes = b"") -> bool:
         """Remove an address from a device, and keep all other addresses. `peer` (see `Address`) defaults to `ip`.
 
-        Returns False if it was not there. Raises OSError with the kernel's message.
+        Returns False if the address was not on the device. Raises OSError with the kernel's message.
         """
         address, removed = Address(link.index, ip.packed, prefix, peer or ip.packed), True
         try:
@@ -180,10 +183,10 @@ class Links:
             return []
 
     def _apply(self, message: Any) -> None:
-        event = dict.get(message, "event")  # the message's own `get` prefers the attribute IFLA_EVENT
+        event = dict.get(message, "event")  # message.get("event") would return the attribute IFLA_EVENT if present
         if event in ("RTM_NEWLINK", "RTM_DELLINK"):
             if message["family"] != socket.AF_UNSPEC:
-                return  # AF_BRIDGE: the device became a bridge port or stopped being one; it still exists
+                return  # AF_BRIDGE: the device has only joined or left a bridge, and still exists
             self._links.pop(message["index"], None)
             if event == "RTM_NEWLINK":
                 self._links[message["index"]] = _link(message)
@@ -204,7 +207,7 @@ class Links:
         self._addresses = dict(addresses)
 
     async def _refresh(self) -> None:
-        """Read everything again, until the kernel gives one consistent answer and no notification is lost meanwhile."""
+        """Reload all devices and addresses. Retries until a dump succeeds and no notification is lost during the dump."""
         while self._lost:
             self._lost = False
             try:

@@ -1,12 +1,13 @@
-"""Rules for the position of the cloud IP among the node's addresses, so that it is not used as source (decisions/0019).
+"""Rules for ordering the node's addresses so that the cloud IP is not used as a source address (decisions/0019).
 
-Linux chooses the source of an IPv4 connection in two ways. The route to the subnet of an address names this address. If no such
-route fits, the first address of the device is the source. Of two addresses in the same subnet of a device, the one that came
-later is secondary: it makes no route, and it is removed together with the first one unless promote_secondaries is set.
+Linux takes the source address of an IPv4 connection from the matching subnet route, which names the address that created the
+route. If no such route matches, Linux uses the first address of the device. If a device has two addresses in the same subnet,
+the later address is secondary. A secondary address creates no route, and is removed together with the primary address unless
+promote_secondaries is set.
 
-So the cloud IP is secondary if the node has an address in its subnet. Otherwise the cloud IP is added as /32 (ALONE), so that a
-later address of the node in that subnet does not become secondary. IPv6 has no such order: there the cloud IP is deprecated,
-for the same effect.
+So if the node has its own address in the cloud IP's subnet, the cloud IP is added as a secondary address. Otherwise the cloud
+IP is added as /32 (ALONE), so that a later address of the node in that subnet does not become secondary. IPv6 addresses have no
+such order. An IPv6 cloud IP is marked as deprecated, which has the same effect.
 """
 
 from collections.abc import Mapping
@@ -51,7 +52,7 @@ Addresses = Mapping[Address, Traits]
 
 
 def leads(address: Address, traits: Traits) -> bool:
-    """Whether this address may have secondary addresses, which the kernel may remove together with it."""
+    """Whether this is the primary IPv4 address of a subnet. Removing a primary address can also remove its secondaries."""
     alone = address.prefix == ALONE and address.peer == address.raw
     return len(address.raw) == IPV4_BYTES and not traits.flags & SECONDARY and not alone
 

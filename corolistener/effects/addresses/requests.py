@@ -1,7 +1,7 @@
 """Builds and sends the netlink requests that add an address to a device or remove it (rtnetlink(7)).
 
-We do not use pyroute2 here. It took 2 to 6 ms for a request and its answer in a process that had been idle for half a second,
-as before every takeover, mostly because its code was no longer in the processor's caches. This module needs two system calls.
+We do not use pyroute2 here. A request with pyroute2 took 2 to 6 ms after the process had been idle for half a second, mostly
+because of cold CPU caches. The daemon is idle like that before every takeover. This module needs two system calls.
 
 The kernel carries a request out and queues its answer before send() returns, so nothing here waits for an answer. If the answer
 is not there by then, it was lost, and reading it fails (ENOBUFS or EAGAIN). send() itself may wait for the kernel's lock on the
@@ -53,9 +53,9 @@ def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: byte
 
     `peer`: the other end, if the address is point-to-point.
 
-    An IPv6 address is added without duplicate address detection, which would make it unusable for a second. It is also
-    deprecated, so that the node's own connections do not use it as source and break when it moves. An IPv4 address is not used
-    as source either, unless its mask makes it the first of its subnet.
+    An IPv6 address is added without duplicate address detection, which would make it unusable for a second. The address is also
+    marked as deprecated, so that the node's own connections do not use it as their source. Such connections would break when
+    the address moves. An IPv4 address is not used as source either, unless its mask makes it the first of its subnet.
     """
     family, flags = (socket.AF_INET, 0) if ip.version == 4 else (socket.AF_INET6, NODAD)
     body = (
@@ -71,8 +71,8 @@ def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: byte
 def route(index: int, ip: Ip, prefix: int, number: int) -> bytes:
     """Encode a request that adds a route to the IPv4 subnet of `ip` on the device `index`, with `ip` as source.
 
-    It is the route that the kernel makes for an address with this prefix length, except that all other routes take precedence.
-    The kernel removes it together with `ip`, or when the device goes down.
+    The route equals the kernel's own route for an address with this prefix length, but has the lowest priority. The kernel
+    removes the route together with `ip`, or when the device goes down.
     """
     subnet = int.from_bytes(ip.packed) >> 32 - prefix << 32 - prefix
     body = ROUTE.pack(socket.AF_INET, prefix, 0, 0, MAIN_TABLE, BY_ADDRESS, ON_LINK, UNICAST, 0)
@@ -101,7 +101,10 @@ def _attribute(kind: int, value: bytes) -> bytes:
 
 
 def refusal(answer: bytes, number: int) -> OSError | None:
-    """The kernel's error for request `number`, None if it succeeded. Raises LookupError if this answers another request."""
+    """Return the kernel's error for request `number`, or None if the request succeeded.
+
+    Raises LookupError if `answer` belongs to a different request.
+    """
     _, kind, flags, answered, _ = HEADER.unpack_from(answer)
     if (kind, answered) != (ERROR, number):
         raise LookupError
@@ -155,7 +158,7 @@ class Requests:
         try:
             refused = self._exchange(request)
         except OSError:
-            # A broken socket stays broken. The next request, which is the lane's retry, needs a new one.
+            # A broken socket does not recover. Open a new socket, so that the lane's retry of the action can succeed.
             self.close()
             self.open()
             raise

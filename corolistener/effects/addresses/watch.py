@@ -1,8 +1,8 @@
-"""Detects other stations that use the address that we hold.
+"""Detects other machines that use the cloud IP while this node holds it.
 
-Such a station reveals itself when it answers another station's question, announces the address, or answers our announcement.
-Without questions there are no answers, so we ask every ten seconds. This costs one frame to the whole segment and about 0.1 ms
-of our time, 0.001 % of a core.
+Such a machine is detected when it announces the address, replies to a query for the address, or replies to our announcement. On
+a quiet network nothing triggers a reply, so we send our own query every ten seconds. Each query costs one frame to the whole
+segment and about 0.1 ms of CPU time (0.001 % of a core).
 """
 
 import asyncio
@@ -18,9 +18,11 @@ QUIET_S = 1.0
 
 
 class Watch:
-    """Calls `conflict` with the MAC of a station that is not `ours`, at most once in QUIET_S. Does nothing until `begin`.
+    """Detects address conflicts. Does nothing until `begin` is called.
 
-    `device` returns the device in its current state.
+    - `device`: returns the current state of the network device.
+    - `ours`: returns True if a MAC belongs to this machine.
+    - `conflict`: is called with the MAC of another machine that uses the address, at most once per QUIET_S.
     """
 
     def __init__(
@@ -49,14 +51,14 @@ class Watch:
             listener.close()
 
     def begin(self, ip: Ip) -> None:
-        """Watch `ip` on the device in its current state."""
+        """Start watching for other machines that use `ip` on the current device."""
         self.end()
         self._ip = ip
         self._listen()
         self._asking = asyncio.get_running_loop().call_later(self._ask_s, self._ask)
 
     def end(self) -> None:
-        """Stop watching: we no longer hold the address, so another station may use it."""
+        """Stop watching: we no longer hold the address, so another machine may use it."""
         for timer in (self._asking, self._quiet):
             if timer:
                 timer.cancel()
@@ -81,7 +83,8 @@ class Watch:
 
     def _heard(self, frame: bytes) -> None:
         mac = frames.speaker(frame)
-        if self._ip is None or self._ours(mac):  # another device of ours on the same segment answers for all our addresses
+        # A frame with our own MAC is not a conflict: every local device on the segment answers for all local addresses.
+        if self._ip is None or self._ours(mac):
             return
         self._listeners[ethertype(self._ip)].deafen()
         self._quiet = asyncio.get_running_loop().call_later(QUIET_S, self._listen)

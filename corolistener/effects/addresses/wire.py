@@ -66,7 +66,7 @@ class Listener:
     def _receive(self) -> bytes:
         try:
             return self._socket.recv(LONGEST)
-        except OSError:  # nothing to read, or the device has just gone, which the next frame will show
+        except OSError:  # no frame is waiting, or the device has just disappeared
             return b""
 
     def _readable(self) -> None:

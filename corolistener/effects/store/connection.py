@@ -1,6 +1,7 @@
 """The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
-The file needs SQLAlchemy only for an upgrade. Its import would cost every daemon 11 MB (docs/decisions/0034).
+The SQLite implementation imports SQLAlchemy only for a schema upgrade, because the import would cost every daemon 11 MB
+(docs/decisions/0034).
 """
 
 import contextlib
@@ -28,10 +29,10 @@ class Run(Protocol):
 
 
 class Connection(Protocol):
-    """A database. Its methods raise the errors of their libraries."""
+    """A database connection. The methods pass on the exceptions of the underlying database library."""
 
     def prepare(self) -> None:
-        """Create or upgrade the schema. Raises ConfigError for a newer one."""
+        """Create or upgrade the schema. Raises ConfigError if the schema is newer than this program supports."""
 
     def begin(self) -> contextlib.AbstractContextManager[Run]:
         """Return a context manager for one transaction."""
@@ -44,14 +45,16 @@ class SqliteFile:
 
     def __init__(self, path: Path) -> None:
         trust.require(path)
-        if not os.path.lexists(path):  # closing a descriptor of an open database would drop its locks
+        # Do not open an existing file here: closing the descriptor would drop this process's SQLite locks on the file.
+        if not os.path.lexists(path):
             with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
                 pass
         self._path, self._file = path, sqlite3.connect(path, timeout=LOCK_S, isolation_level=None)
         self._file.row_factory = sqlite3.Row
 
     def prepare(self) -> None:
-        # A commit does not wait for the disk. A killed process loses nothing, but a power loss costs the last seconds.
+        # With these settings, a commit does not sync to disk. No events are lost if the process is killed, but a power loss
+        # discards the events of the last few seconds.
         for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
             self._run(f"PRAGMA {pragma}").fetchall()
         with self.begin() as run:
@@ -86,7 +89,7 @@ def inserting(table: str, row: Row) -> str:
 
 @contextlib.contextmanager
 def without_collection() -> Iterator[None]:
-    """Import large libraries without the long pauses in which the garbage collector would look at all their objects."""
+    """Disable garbage collection while large libraries are imported, because scanning their objects causes long pauses."""
     modules = len(sys.modules)
     gc.disable()
     try:

@@ -1,7 +1,7 @@
 """One database with events: the local SQLite file, or PostgreSQL. Blocks.
 
 Every method opens the database if necessary, and raises ConfigError (a newer schema, a file that is not ours) or EffectError.
-After an error the database is opened again, because it may be repaired by then.
+After an error, the next call reopens the database, in case the problem has been fixed.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ from corolistener.effects.store.record import Limits, from_sqlite
 from corolistener.errors import ConfigError, EffectError
 
 TRIM = 1000
-"""How many old events one call of `add` deletes at most. It is more than a call adds, so a store that is too large shrinks."""
+"""Maximum number of old events that one `add` deletes. This exceeds the size of a batch, so an oversized store shrinks."""
 DELETE_OLD = f"""
 DELETE FROM event WHERE id <= (SELECT max(id) FROM (SELECT id FROM event ORDER BY id LIMIT {TRIM}) AS oldest)
 AND (time < :old OR id <= (SELECT max(id) FROM event) - :most)
@@ -26,8 +26,11 @@ USED_BYTES = "SELECT (page_count - freelist_count) * page_size FROM pragma_page_
 
 
 class Database:
-    """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database. `spool`: this database only
-    buffers events for another database, so no periods are kept."""
+    """A database of events.
+
+    - `place`: the path of an SQLite file, or the URL of a PostgreSQL database.
+    - `spool`: True if this database only buffers events for another database. The tables of periods are then not updated.
+    """
 
     def __init__(self, place: str, limits: Limits, spool: bool = False) -> None:
         self._place, self._limits, self._spool = place, limits, spool
@@ -75,7 +78,7 @@ class Database:
         except ConfigError:
             self.close()
             raise
-        except Exception as error:  # SQLAlchemy's errors cannot be named without importing it
+        except Exception as error:  # catching only SQLAlchemy's exceptions would require importing SQLAlchemy
             self.close()
             why = files.words(error, Path(self._place)) if isinstance(error, OSError) else f"{self._place}: {_reason(error)}"
             raise EffectError("store", why) from error

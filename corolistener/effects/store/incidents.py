@@ -1,4 +1,4 @@
-"""Groups the events of all nodes into incidents. Pure functions. daemon/chronicle writes the events that mark them.
+"""Groups the events of all nodes into incidents. Pure functions. daemon/chronicle writes the start and end events.
 
 No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are aligned by events that corosync
 delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a partition share no such event. Their
@@ -38,9 +38,9 @@ Boot = tuple[int, str]
 class Incident:
     """A failure, together with all further failures that happened before the cluster had recovered.
 
-    `losses`: the LOSS events, oldest failure first. For each failure, the events of nodes that kept their lease come first.
-    `ends`: the OVER events; empty if no end is known. `words`: the LAST_WORDS events, which explain why a node may have been
-    reset.
+    - `losses`: the LOSS events, oldest failure first. For each failure, the events of nodes that kept their lease come first.
+    - `ends`: the OVER events. Empty if no end is known.
+    - `words`: the LAST_WORDS events, which explain why a node may have been reset.
     """
 
     id: str
@@ -59,7 +59,10 @@ class Incident:
 
     @property
     def witnesses(self) -> list[Row]:
-        """The LOSS events of one node for each failure: a node that kept its lease, or else the first node in `losses`."""
+        """The LOSS events of a single reporting node per failure.
+
+        A node that kept its lease is preferred. Otherwise the first reporting node in `losses` is used.
+        """
         first = dict[str, Row]()
         for each in self.losses:
             first.setdefault(each["fields"]["incident"], each)
@@ -83,8 +86,13 @@ class Step(NamedTuple):
 
 @dataclass(slots=True)
 class Outage:
-    """A VM did not run from `down_ms` to `up_ms` (None: no end is known). `state`: running, off, suspended, forgotten or lost.
-    `exact`: its nodes logged both times; else the outage was at most this long. `why`: why no node took it, or ''."""
+    """A period in which a VM did not run.
+
+    - `down_ms`, `up_ms`: the start and the end of the outage. `up_ms` is None if no end is known.
+    - `state`: the VM's last known state (running, off, suspended, forgotten or lost).
+    - `exact`: True if the VM's nodes logged both times. Otherwise the duration is an upper bound.
+    - `why`: the reason why no node took over the VM, or ''.
+    """
 
     vm: str
     was: int
@@ -97,7 +105,7 @@ class Outage:
 
 
 def nodes_of(loss: Row) -> list[int]:
-    """Return the nodes that an event LOSS names."""
+    """Return the ids of the lost nodes in a LOSS event."""
     return [int(node) for node in loss["fields"]["lost"].split(",") if node]
 
 
@@ -125,7 +133,7 @@ def incidents(marks: Sequence[Row]) -> list[Incident]:
 
 
 def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
-    """Select the OVER events that end an incident: the events of the earliest view that has any, and of that view's master.
+    """Select the OVER events that end an incident: all from the earliest view in `ends`, and all from that view's master.
 
     Other events are ignored, because a node that was away reports the end much later. Returns [] while the master is in
     `awaited` and has not reported the end, because its service may not run yet.
@@ -178,12 +186,14 @@ def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
 
 
 def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int]:
-    """Return the times of the events that other nodes got at the same moment. Events before `since` are ignored: they may be
-    weeks old, and clocks drift."""
+    """Return the times of the events that all nodes receive simultaneously (a new ring or ledger term), for aligning clocks.
+
+    Events before `since` are ignored, because they can be weeks old and the clocks have drifted since then.
+    """
     found, connected = {}, True
     for each in rows:
         code = each["code"]
-        # A daemon that connects to corosync logs a ring that may be old.
+        # Skip the first `ring` event after the daemon connects to corosync, because that ring may have formed much earlier.
         if each["boot_ms"] >= since and (code == "ledger-open" or (code == "ring" and connected)):
             found[each["ring"], each["fields"].get("version", "")] = each["boot_ms"]
         connected = code == "ring" or (connected and code not in ("started", "corosync-lost"))
@@ -222,7 +232,7 @@ def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
         elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
             found[name] = Outage(name, node, max(0, ms), exact=code == "vm-suspended")
         elif code in ("vm-placed", "vm-resumed") and (was := int(fields.get("was", node))) in lost and ms > 0:
-            found[name] = Outage(name, was, 0)  # there was no quorum that could report its loss
+            found[name] = Outage(name, was, 0)  # the loss of the VM was not logged, because the cluster had no quorum
             _advance(found[name], ms, row, node)
     return [found[name] for name in sorted(found)]
 
@@ -232,7 +242,7 @@ def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
     if code == "vm-owed":
         outage.why = row["fields"]["why"]
     elif code == "vm-suspended" and outage.node is None and not outage.exact:
-        outage.down_ms, outage.exact = ms, True  # its node was only cut off, so the VM ran until now
+        outage.down_ms, outage.exact = ms, True  # the VM's node was only isolated, so the VM ran until this event
     elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
         if node == outage.node:
             outage.up_ms, outage.state = None, "lost"

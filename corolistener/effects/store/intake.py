@@ -26,7 +26,10 @@ NOWHERE = slice(0, 0)
 
 
 class Queued(NamedTuple):
-    """An event with its key. `born_ns`: when its process started, on the monotonic clock. Sorting puts the oldest first."""
+    """A queued event, identified by `process` and `number`.
+
+    `born_ns` is the monotonic start time of the process that logged the event. So sorting puts the oldest event first.
+    """
 
     born_ns: int
     process: str
@@ -35,10 +38,12 @@ class Queued(NamedTuple):
 
 
 class Intake:
-    """The mapped file at `path`. `left`: the events of former processes with their byte ranges, oldest first.
+    """The memory-mapped file at `path`, which buffers events until they are stored.
 
-    Raises OSError, with EINVAL if the file is on a disk: there, a write to its memory could make the event loop wait.
-    Only one thread at a time may call `put`. Another thread may call `erase` meanwhile.
+    `left` lists the events that earlier processes left in the file, with their byte ranges, oldest first.
+
+    The constructor raises OSError on failure. It rejects a file that is not on tmpfs (EINVAL), because writing to a disk-backed
+    mapping could block the event loop. Only one thread at a time may call `put`. A concurrent call of `erase` is safe.
     """
 
     def __init__(self, path: Path) -> None:
@@ -46,7 +51,7 @@ class Intake:
         with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
             fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)  # fails unless the file is on tmpfs
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the lock lasts as long as the mapping
-            os.posix_fallocate(descriptor, 0, SIZE)  # else a full tmpfs would end the process with SIGBUS
+            os.posix_fallocate(descriptor, 0, SIZE)  # reserve space now: a later write to a full tmpfs would cause SIGBUS
             self._memory = mmap.mmap(descriptor, SIZE)
         self.left: list[tuple[Queued, slice]] = []
         self._last = NOWHERE
@@ -56,7 +61,7 @@ class Intake:
             try:
                 self.left.append((msgspec.convert(json.loads(line[0]), Queued), place))
                 self._last = place
-            except (ValueError, msgspec.ValidationError):  # the process was killed in the middle of this line
+            except (ValueError, msgspec.ValidationError):  # the earlier process was killed while writing this line
                 self.erase(place)
         self.left.sort(key=lambda each: each[0][:3])
         self._memory.madvise(mmap.MADV_DONTNEED)

@@ -1,8 +1,8 @@
 """The file `last-words`, which records why this node may be reset or fenced. It is written before the reset happens.
 
-The log and the store do not wait for the disk, so a reset loses the last entries, which would explain it. This file is synced.
-It is written as soon as the node is in danger, and removed when the danger is over. A separate thread does both, because a disk
-may hang.
+The log and the store are not synced to disk, so a reset loses the very entries that would explain the reset. This file is
+synced. It is written as soon as the node is at risk of a reset, and removed when the risk has passed. A separate thread does
+both, because a disk may hang.
 """
 
 import contextlib

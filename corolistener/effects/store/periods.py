@@ -11,19 +11,19 @@ from corolistener.effects.store.record import CLUSTER_STATE, NODE_STATE, VM_STAT
 TABLES = ("mastership", "node", "vm", "placement", "obligation", "configuration", "hook_run")
 CODES = frozenset(("started", "stopped", "hook-ran", CLUSTER_STATE, NODE_STATE, VM_STATE))
 OUTPUT_MOST = 4096
-"""Characters that are kept of the end of a hook's output."""
+"""Maximum number of characters of a hook's output that are stored. Longer output is cut at the beginning."""
 CURRENT = "until IS NULL AND observer = :observer"
 
 
 def follow(run: Run, events: Sequence[Row]) -> None:
-    """Apply the events that the table `event` does not have yet. Call this before they are inserted."""
+    """Update the tables of periods from `events`. Call this before inserting the events, because stored events are skipped."""
     stored: dict[str, int | None] = {}
     for event in (each for each in events if each["code"] in CODES):
         process = event["process"]
         if process not in stored:
             ((stored[process],),) = run("SELECT max(number) FROM event WHERE process = :p", {"p": process}).fetchall()
         if event["number"] > (stored[process] or 0):
-            # An event in a form that this version does not know must not block all later events.
+            # Skip an event with an unknown format, so that it does not block all later events.
             with contextlib.suppress(KeyError, ValueError):
                 _apply(run, event)
 
@@ -36,7 +36,7 @@ def trim(run: Run) -> None:
 
 def _apply(run: Run, event: Row) -> None:
     begin, fields = {"observer": event["node"], "since": event["time"]}, event["fields"]
-    if event["code"] in ("started", "stopped"):  # a new daemon reports everything again
+    if event["code"] in ("started", "stopped"):  # end the node's open periods: a new daemon reports all states again
         for table in TABLES:
             run(f"UPDATE {table} SET until = :since WHERE {CURRENT}", begin)
     elif event["code"] == "hook-ran":

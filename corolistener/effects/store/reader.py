@@ -1,4 +1,4 @@
-"""Reads events for people, from an SQLite file or a PostgreSQL database. Blocks. Changes nothing there.
+"""Read-only access to the events in an SQLite file or a PostgreSQL database, for display to users. Blocks.
 
 It uses the modules sqlite3 and psycopg2 directly, because the import of SQLAlchemy takes longer than all the rest of a command.
 """
@@ -19,7 +19,7 @@ from corolistener.errors import ConfigError, EffectError
 
 
 class Row(TypedDict):
-    """The columns of the table `event` that people need. `schema` explains them."""
+    """The columns of the table `event` that are needed to display an event. They are documented in `schema`."""
 
     id: int
     time: datetime
@@ -37,8 +37,9 @@ class Row(TypedDict):
 class Past(NamedTuple):
     """The state of the cluster as the node `observer` saw it at a given time, in the format of daemon/overview.
 
-    `vm`: None if the observer did not know the VM. `last` is the time of the observer's last event before the given time.
-    `alive` is True if the same daemon process also wrote the next event, and None if there is no next event.
+    - `last`: the time of the observer's last event before the given time.
+    - `alive`: True if the same daemon process also wrote the next event. None if there is no next event.
+    - `vm`: the state of the requested VM, or None if the observer had no record of that VM.
     """
 
     observer: int
@@ -66,8 +67,11 @@ SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'"
 
 
 class Wanted(NamedTuple):
-    """A filter for events. An unset field matches all events. `node` matches entries that this node wrote or that name
-    it. Entries with the severity DEBUG need `details`, or their code in `codes`."""
+    """A filter for events. An unset field matches all events.
+
+    `node` matches the events that the given node wrote or that mention that node. DEBUG events match only if `details` is True
+    or their code is in `codes`.
+    """
 
     since: datetime | None = None
     until: datetime | None = None
@@ -95,7 +99,7 @@ class Wanted(NamedTuple):
 class Reader:
     """The events at `place`: the path of an SQLite file, or the URL of a PostgreSQL database.
 
-    All methods raise EffectError. The constructor also raises ConfigError: another schema, or a file that is not ours.
+    All methods raise EffectError. The constructor also raises ConfigError for a different schema version or an untrusted file.
     """
 
     def __init__(self, place: str) -> None:
@@ -115,7 +119,7 @@ class Reader:
             raise
 
     def listed(self, wanted: Wanted, after: Row | None, most: int) -> list[Row]:
-        """Return events in the order of their time. `after`: the last event of the page before."""
+        """Return one page of events, ordered by time. `after` is the last event of the previous page."""
         page = [("(time, id) > (?, ?)", (after["time"], after["id"]))] if after is not None else []
         return self._events([*wanted.conditions(), *page], f"time, id LIMIT {most}")
 
@@ -129,11 +133,14 @@ class Reader:
         return int(found)
 
     def arrived(self, wanted: Wanted, after: int) -> list[Row]:
-        """Return the events with a higher id, in the order of their arrival."""
+        """Return the events whose id is greater than `after`, in the order of their arrival."""
         return self._events([("id > ?", (after,)), *wanted.conditions()], "id")
 
     def span(self, start: Row, ms: int | None) -> Span:
-        """Return the events of a node from shortly before this event until `ms` milliseconds after it, or until now."""
+        """Return the id range of a node's events, from shortly before the event `start` until `ms` milliseconds after it.
+
+        If `ms` is None, the range extends to the newest event.
+        """
         own = ("node = ?", (start["node"],))
         before = self._events([own, ("id < ?", (start["id"],)), *Wanted().conditions()], f"id DESC LIMIT {BEFORE}")
         after = []
@@ -160,7 +167,7 @@ class Reader:
         for observer, cluster in answers("mastership"):
             before = self._events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
             after = self._events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
-            if before:  # else the time is before the oldest event, and some periods are deleted
+            if before:  # skip a time before the oldest event, because some periods of that time have been deleted
                 alive = after[0]["process"] == before[0]["process"] if after else None
                 known = [answer for node, answer in nodes if node == observer]
                 found.append(Past(observer, before[0]["time"], alive, cluster, known, vms.get(observer)))
@@ -214,7 +221,7 @@ def _sqlite(place: str) -> Any:
         os.stat(path)
     except FileNotFoundError:
         raise EffectError("store", f"{place}: {EMPTY}") from None
-    if not os.access(path, os.R_OK | os.W_OK):  # SQLite needs to write to a file beside it
+    if not os.access(path, os.R_OK | os.W_OK):  # even a reader needs write access, for SQLite's companion files
         raise OSError(errno.EACCES, os.strerror(errno.EACCES), place)
     trust.require(path)
     connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True, timeout=LOCK_S, isolation_level=None)

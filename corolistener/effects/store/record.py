@@ -10,7 +10,7 @@ from corolistener.core.model.view import NO_RING, RingId
 from corolistener.errors import ConfigError
 
 HEAD = "0002"
-"""The newest version of the schema in `migrations`. Later versions are greater as text."""
+"""The newest version of the schema in `migrations`. Versions are compared as strings."""
 LOCK_S = 10.0
 """How long to wait for another process that locks the SQLite file."""
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
@@ -28,8 +28,12 @@ POSTGRESQL: dict[str, str | int] = {
 
 
 class Moment(NamedTuple):
-    """The timestamps and the ring id of an event. `wall`: seconds since 1970. `boot_ms`: ms since this machine booted. `ring`:
-    the ring of this node, None if the event has nothing to do with it."""
+    """The timestamps and the ring id of an event.
+
+    - `wall`: the seconds since 1970.
+    - `boot_ms`: the milliseconds since this machine booted.
+    - `ring`: the id of this node's ring, or None if the event is unrelated to the ring.
+    """
 
     wall: float
     boot_ms: int
@@ -51,9 +55,11 @@ class Record(NamedTuple):
 
 
 class Place(NamedTuple):
-    """Where events are stored. `local`: path of the SQLite file. `remote`: URL of a PostgreSQL database, or "".
+    """The locations where events are stored.
 
-    With a remote database, the file contains only the events that are not there yet.
+    - `local`: the path of the SQLite file.
+    - `remote`: the URL of a PostgreSQL database, or "". If set, the SQLite file contains only the events that have not been
+      moved to PostgreSQL yet.
     """
 
     local: str
@@ -61,8 +67,12 @@ class Place(NamedTuple):
 
 
 class Limits(NamedTuple):
-    """Retention limits: the maximum age of an event in `days`, and the maximum number of `events`. The oldest events are
-    deleted first. `mib`: the maximum size of an SQLite file."""
+    """The retention limits of the store. The oldest events are deleted first.
+
+    - `days`: the maximum age of an event.
+    - `events`: the maximum number of events.
+    - `mib`: the maximum size of an SQLite file.
+    """
 
     days: int
     events: int

@@ -1,10 +1,11 @@
-"""Writes events to the store in threads of its own, so that no decision waits for a disk or a server.
+"""Writes events to the store in background threads, so that no decision waits for a disk or a server.
 
-One thread writes every event to the local SQLite file. With a PostgreSQL database, a second thread moves them there: it stores
-them, and then deletes them from the file. If it is killed between these steps, it stores them again, and the database ignores
-duplicates. So each event is stored once, and the events of a node keep their order.
+One thread writes every event to the local SQLite file. If PostgreSQL is configured, a second thread copies the events to
+PostgreSQL and then deletes them from the file. If the daemon is killed between these steps, the next daemon copies the events
+again, and PostgreSQL ignores the duplicates. So each event is stored once, and the events of a node keep their order.
 
-Until an event is in the file, it is also in the intake, where the next process finds it after a kill.
+Until an event is in the SQLite file, a copy is kept in tmpfs (effects/store/intake). If the daemon is killed, the next daemon
+recovers the event from that copy.
 """
 
 import errno
@@ -47,8 +48,11 @@ class Origin(NamedTuple):
 
 
 class Recorder:
-    """Records events during the whole life of a daemon. Any thread may call `add`, also before `start`. It never waits for a
-    disk. `intake`: the path of the file for effects/store/intake, if one is wanted."""
+    """Records events during the whole life of a daemon.
+
+    Any thread may call `add`, even before `start`. `add` never waits for a disk. `intake` is the optional path of the file that
+    preserves queued events if the daemon is killed (effects/store/intake).
+    """
 
     def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say, intake: Path | None = None) -> None:
         self._place, self._limits, self._origin, self._say = place, limits, origin, say
@@ -74,7 +78,7 @@ class Recorder:
     def add(self, record: Record) -> None:
         """Queue an event. If the queue is full (MOST), drop the event. A later log entry reports the number of lost events."""
         if self._waiting.qsize() < MOST:
-            with self._adding:  # the numbers must be in the order of the queue
+            with self._adding:  # the lock ensures that events are queued in the order of their numbers
                 event = Queued(self._born_ns, self._process, next(self._numbers), record)
                 self._waiting.put((event, self._intake.put(event) if self._intake is not None else NOWHERE))
         else:
@@ -99,7 +103,7 @@ class Recorder:
         if self._mover.ident is not None:
             self._mover.join(max(0.0, end - time.monotonic()))
 
-    # The thread of the local file
+    # The following methods run in the thread that writes the local file.
 
     def _write(self) -> None:
         local, told = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote)), 0
@@ -149,7 +153,7 @@ class Recorder:
     def _store(self, rows: list[Row], local: Database) -> None:
         self._deleted += local.add(rows)
 
-    # The thread of the remote database
+    # The following methods run in the thread that moves events to the remote database.
 
     def _move(self) -> None:
         remote, told, complete = _Attempts(self._place.remote, self._limits, self._say), 0, False

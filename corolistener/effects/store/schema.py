@@ -1,7 +1,7 @@
-"""The tables of the store. A new store is created directly from them, because importing Alembic costs 9 MB of memory. A test
-checks that Alembic's migrations give the same schema. `python -m corolistener.effects.store.schema` regenerates sqlite.sql.
+"""The tables of the store.
 
-A test compares the results of both ways. `python -m corolistener.effects.store.schema` writes sqlite.sql again.
+A new store is created directly from these definitions, because importing Alembic costs 9 MB of memory. A test checks that
+Alembic's migrations give the same schema. `python -m corolistener.effects.store.schema` regenerates sqlite.sql.
 """
 
 from datetime import UTC, datetime
@@ -32,7 +32,7 @@ from corolistener.effects.store.record import HEAD
 
 
 class Utc(TypeDecorator[datetime]):
-    """A time in UTC, with its zone. SQLite stores no zones."""
+    """A column type for timezone-aware UTC times. It restores the time zone on reading, because SQLite does not store it."""
 
     impl = DateTime(timezone=True)
     cache_ok = True
@@ -68,9 +68,14 @@ EVENT = Table(
     Index("event_code", "code", "id"),
     sqlite_autoincrement=True,
 )
-"""One row for each log entry. `process` and `number` name it: the daemon's process, and the position among its entries. So an
-entry that is sent twice is stored once. `id` grows in the order of arrival, `boot_ms` is the time since `boot`. For filters,
-`vm` and `nodes` repeat names from `fields`; `nodes` has the form `,1,3,`."""
+"""The table of events, with one row per log entry.
+
+- `process`, `number`: the id of the daemon process, and the entry's sequence number in that process. The pair is unique, so an
+  entry that is sent twice is stored once.
+- `id`: increases in the order of arrival.
+- `boot_ms`: the time since the boot that `boot` identifies.
+- `vm`, `nodes`: copies of values from `fields`, for filtering. `nodes` has the form `,1,3,`.
+"""
 
 
 def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
@@ -91,7 +96,7 @@ def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
 MASTERSHIP = _periods("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
 NODE = _periods("node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON)
 VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
-"""In these three tables, the column `answer` contains all facts that the command `why` needs (daemon/overview)."""
+"""In MASTERSHIP, NODE and VM, the column `answer` contains all facts that the command `why` needs (daemon/overview)."""
 PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
 OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
 """VMs that should run and that no node is starting."""

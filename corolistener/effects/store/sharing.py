@@ -15,7 +15,7 @@ from corolistener.wire.pull import EVENTS_MOST
 MOST = 2000
 """How many events a node sends at most."""
 OTHERS_MOST = 500
-"""How many events of an incident a node sends besides those with the wanted codes."""
+"""Maximum number of additional events that a node sends for an incident, besides the events with the requested codes."""
 TEXT_MOST = 16 * 1024 * 1024
 """Maximum size in bytes of the events after decompression."""
 
@@ -28,8 +28,13 @@ class Newest(msgspec.Struct, frozen=True, tag=True):
 
 
 class During(msgspec.Struct, frozen=True, tag=True):
-    """Asks for each node's events from when it noticed an incident, or returned after it, for `ms` milliseconds (None: until
-    now). If there are too many events, events with `codes` are preferred."""
+    """A query for each node's events during an incident.
+
+    A node's events start when the node detected the incident, or when the node rejoined after the incident.
+
+    - `ms`: the length of the period in milliseconds, or None for all events up to now.
+    - `codes`: the event codes that take priority if there are too many events.
+    """
 
     incident: str
     ms: int | None
@@ -44,7 +49,11 @@ class At(msgspec.Struct, frozen=True, tag=True):
 
 
 class Sent(msgspec.Struct, frozen=True, array_like=True):
-    """An answer. The least important events come first. `complete`: no events were left out."""
+    """The answer to a query.
+
+    - `events`: the matching events. The least important come first, and are dropped first if the answer is too large.
+    - `complete`: True if no events were omitted.
+    """
 
     events: list[Row]
     complete: bool

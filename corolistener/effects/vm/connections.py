@@ -32,7 +32,8 @@ EVENTS = (
     *("METADATA_CHANGE", "DEVICE_ADDED", "DEVICE_REMOVED", "BLOCK_JOB_2", "TRAY_CHANGE"),
     *("JOB_COMPLETED", "MEMORY_DEVICE_SIZE_CHANGE", "REBOOT"),
 )
-"""After each of these events a VM is read again. Disk snapshots and changes of only the definition send none: see files.py."""
+"""The libvirt events after which a VM is read again. libvirt sends no event for a disk snapshot, or for a change that affects
+only the definition (see files.py)."""
 
 T = TypeVar("T")
 Domain = Any
@@ -40,8 +41,10 @@ Connection = Any
 
 
 class Fault(Exception):
-    """libvirt refused a call or does not answer. str() is libvirt's message on one line. `code`: libvirt's number of the error,
-    0 if the error is not libvirt's."""
+    """libvirt rejected a call or does not respond.
+
+    str() returns libvirt's message on one line. `code` is libvirt's error code, or 0 if the error did not come from libvirt.
+    """
 
     def __init__(self, why: str, code: int = 0) -> None:
         self.code = code
@@ -50,8 +53,14 @@ class Fault(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """An event of libvirt. `kind`: lifecycle, changed (metadata, device, disk), missing (a disk's file, `path`), pool, closed.
-    `name`: of the VM or the pool."""
+    """An event from libvirt. `name` is the name of the VM or storage pool. `kind` has one of these values:
+
+    - "lifecycle": the VM's state changed.
+    - "changed": the VM's metadata, devices or disks changed.
+    - "missing": the disk file `path` is missing.
+    - "pool": the state of a storage pool changed.
+    - "closed": the connection was closed.
+    """
 
     kind: str
     name: str = ""
@@ -71,15 +80,15 @@ def words(error: Exception) -> str:
 
 
 def code(error: Exception) -> int:
-    """libvirt's number of an error, 0 if the error is not libvirt's."""
+    """Return libvirt's error code, or 0 if the error did not come from libvirt."""
     return int(error.get_error_code() or 0) if isinstance(error, libvirt.libvirtError) else 0
 
 
 def plainly(work: Callable[[], T]) -> Callable[[], T]:
     """Wrap `work` so that it raises Fault instead of libvirtError.
 
-    libvirt's error would carry its stack frames out of the thread. They refer to domains, and releasing the last reference to a
-    domain may close a connection, which may hang.
+    The traceback of a libvirtError holds references to domain objects. Releasing the last reference to a domain can close its
+    connection, and closing can hang. So the traceback must not leave the worker thread.
     """
 
     def plain() -> T:
@@ -128,7 +137,7 @@ class Lines:
 
     @contextlib.contextmanager
     def line(self) -> Iterator[Connection]:
-        """A connection for this thread only, for a few calls. Raises libvirtError, Fault."""
+        """Borrow a connection from the pool for this thread's exclusive use. Raises libvirtError, Fault."""
         if self.kind == ALONE:
             yield self._ear
             return
@@ -139,7 +148,7 @@ class Lines:
             self._give(connection)
 
     def warm(self) -> None:
-        """Open some connections before they are needed: opening ten takes longer than ten suspends. Raises as `line` does."""
+        """Open some connections in advance, because connecting takes longer than suspending a VM. Raises as `line` does."""
         with contextlib.ExitStack() as stack:
             for _ in range(LINES_WARM):
                 stack.enter_context(self.line())
@@ -197,7 +206,10 @@ def _end(connection: Connection) -> None:
 
 
 def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
-    """Register for libvirt's events. Returns the calls that unregister, without which the connection would never close."""
+    """Register callbacks for libvirt's events, and return the functions that unregister the callbacks.
+
+    The caller must run these functions, because a connection with registered callbacks never closes.
+    """
 
     def lifecycle(_c: object, domain: Domain, event: int, detail: int, _o: object) -> None:
         hear(Told("lifecycle", domain.name(), event, detail))
@@ -240,7 +252,8 @@ def _run_event_loop() -> None:
     with _once:
         if _turning:
             return
-        libvirt.registerErrorHandler(lambda _context, _error: None, None)  # otherwise it writes every error to stderr as well
+        # Without an error handler, libvirt also prints every error to stderr.
+        libvirt.registerErrorHandler(lambda _context, _error: None, None)
         libvirt.virEventRegisterDefaultImpl()
         thread = threading.Thread(target=_turn, name="libvirt", daemon=True)
         _turning.append(thread)
@@ -249,6 +262,6 @@ def _run_event_loop() -> None:
 
 def _turn() -> None:
     while True:
-        # This returns after every event. An error concerns only one iteration.
+        # virEventRunDefaultImpl runs one iteration of the loop. An error affects only that iteration, so it is ignored.
         with contextlib.suppress(libvirt.libvirtError):
             libvirt.virEventRunDefaultImpl()

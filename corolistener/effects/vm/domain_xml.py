@@ -1,7 +1,7 @@
 """Reads VM definitions, and writes our metadata: the policy of a VM, and the generation of an instance.
 
 The policy is part of the definition and moves with the VM. The generation is written only on a running instance, because it
-describes that instance's memory. An instance that is started by hand has none.
+describes that instance's memory. An instance that is started manually has no generation.
 """
 
 import hashlib
@@ -17,10 +17,15 @@ from corolistener.effects.vm.storages import Disk
 from corolistener.ids import NodeId
 
 COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
-"""Namespace of `<corocopy:copy generation="7" definition="…" suspended="user" ending="asked"/>`. `suspended`: the user
-suspended the VM (`user`), or this node did and no other node knows it yet (`node`). `ending`: we asked the guest to shut down.
-An arriving instance is not defined yet, so `definition` names its definition. `id`: libvirt's number of the
-instance that got the label."""
+"""XML namespace of an instance's label: `<corocopy:copy generation="7" definition="…" suspended="user" ending="asked"/>`.
+
+- `suspended`: `user` if the user suspended the VM. `node` if this node suspended the VM and has not informed the other nodes
+  yet.
+- `ending`: present if we asked the guest to shut down.
+- `definition`: the checksum of the VM's definition. A migration target needs this value, because the VM is not defined there
+  yet.
+- `id`: libvirt's id of the instance that was labelled.
+"""
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2">`. It may contain any number of `<corovm:together>GROUP`,
 `<corovm:apart>GROUP` and `<corovm:node>ID`. Everything is optional."""
@@ -28,7 +33,7 @@ NUMBER = re.compile("[0-9]{1,18}")
 CONTROLLER = re.compile("<controller .*?</controller>")
 MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
-"""Matches a drive that is already optional, or that cannot be: libvirt has no startupPolicy for network images."""
+"""Matches a drive that is already optional, or a network drive, for which libvirt does not support startupPolicy."""
 POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
 PASSED = {
     "tpm": "devices/tpm/backend[@type='passthrough']",
@@ -43,12 +48,17 @@ KIB |= {"g": 1024**2, "gib": 1024**2, "gb": 1e9 / 1024, "t": 1024**3, "tib": 102
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """The parts of a domain's XML that we use. `bound`: what binds the VM to its node, other than a disk; "" if nothing does.
+    """The parts of a domain's XML that we use.
 
-    `needs`, `state`: what else it needs from its node, and the files with its own state (effects/vm/needs). `copying`: the disk
-    that a block job copies or commits, "" if there is none. `suspended`: who suspended the instance, from its label. `ending`:
-    the label shows that we requested a shutdown. `id`: libvirt's number of the instance, -1 if there is none. `mistakes`:
-    errors in our own metadata. `cpu`: see `cpu_of`.
+    - `id`: libvirt's id of the instance, or -1 if the VM has no instance.
+    - `bound`: a device or file system (not a disk) that ties the VM to its node, or "".
+    - `needs`: the other things that the VM requires from its node (effects/vm/needs).
+    - `state`: the VM's state files other than disks (effects/vm/needs).
+    - `cpu`: the required CPU model and features (see `cpu_of`).
+    - `suspended`: who suspended the instance, according to the instance's label.
+    - `ending`: True if the label shows that we requested a shutdown.
+    - `copying`: the disk that a block job is copying or committing, or "".
+    - `mistakes`: the errors found in our own metadata.
     """
 
     uuid: str
@@ -128,9 +138,9 @@ def _disk(target: str, kind: str, source: Element) -> Disk:
 
 
 def writable(xml: bytes) -> tuple[str, ...]:
-    """The locations of the disks that a VM writes to and does not share on purpose, in the form that libvirt's hook uses.
+    """Return the locations of a VM's disks that are neither read-only nor shareable, in the format of libvirt's hook.
 
-    Images on which others are based (backing store) are not included, because many VMs read them. Empty for b"".
+    Backing images are not included, because many VMs read them. The result is empty if `xml` is empty.
     """
     top, found = ElementTree.fromstring(xml) if xml else Element("domain"), set()
     for disk in top.iterfind("devices/disk"):
@@ -225,12 +235,13 @@ def optional_media(xml: str) -> str:
 def canonical(xml: str) -> bytes:
     """Return the definition in canonical form, so that the same VM has the same bytes on every node and with any libvirt.
 
-    It contains nothing that belongs to an instance, and nothing that `optional_media` adds. It contains secrets (console
-    passwords): the VM needs them on any node.
+    The result omits the instance's label and the attributes that `optional_media` adds. The result includes secrets (console
+    passwords), because the VM needs them on any node.
     """
     text = ElementTree.canonicalize(xml, strip_text=True, exclude_tags=[f"{{{COPY}}}copy"])
     text = MEDIUM.sub(lambda drive: POLICY.sub("", drive[0]), text)
-    # After a migration libvirt writes controllers in another order. Their type and index identify them.
+    # Sort the controllers, because libvirt reorders them after a migration. Sorting is safe, because a controller is identified
+    # by its type and index.
     controllers = iter(sorted(CONTROLLER.findall(text)))
     text = CONTROLLER.sub(lambda _: next(controllers), text)
     return text.replace("<metadata></metadata>", "").encode()

@@ -1,9 +1,9 @@
 """Watches the files in which libvirt keeps definitions, because libvirt sends no event for some changes.
 
 `virsh snapshot-create-as --disk-only` puts another file on top of a disk and sends no event at all (libvirt 9.0). A change of
-only the definition (`setvcpus --config`, `attach-disk --config`) sends none either. But libvirt writes the definition to a file
-each time, and checking the times of those files every second is cheap. The same is true for snapshots, of which libvirt keeps a
-directory per VM, for `virsh autostart`, which makes a link, and for `virsh managedsave-remove`.
+only the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the definition to a
+file each time, and checking the times of those files every second is cheap. The same check detects snapshots (libvirt keeps a
+directory per VM), `virsh autostart` (which creates a link) and `virsh managedsave-remove`.
 """
 
 import os

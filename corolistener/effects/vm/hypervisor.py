@@ -44,10 +44,10 @@ T = TypeVar("T")
 AGAIN_S, AGAIN_MOST_S = 0.1, 3.0
 LOOKS_MOST = 4
 LOOK_S, LIST_S = 15.0, 60.0
-"""Timeouts for reading one VM and all VMs. libvirt answers from memory, so a longer wait is a hang, despite keepalives."""
+"""Timeouts for reading one VM and all VMs. libvirt answers from memory, so a timeout means a hang, even if keepalives work."""
 CLOSE_S = 5.0
 REFRESH_S = 60.0
-"""Interval of a full check. No event reports changed memory or cpus in a definition, or a dead storage server."""
+"""Interval of a full check, which finds changes that cause no event: memory or CPUs in a definition, a dead storage server."""
 LACKS_S = 5.0
 """Interval between capacity measurements while a need of a VM, such as a bridge, is missing on this node."""
 
@@ -58,14 +58,14 @@ Tell = Callable[[str, Mapping[str, object]], None]
 
 
 class Hypervisor:
-    """This node's hypervisor. `observe` gets events for the core. `told` gets log entries: hypervisor-connected,
-    hypervisor-away, vm-not-ours, vm-autostart-off, vm-metadata-wrong, vm-medium-missing, vm-bound, vm-definition-restored,
-    vm-process-ended, and those of FACTS.
+    """This node's hypervisor. The callbacks `definition` and `keep` run in threads.
 
-    `definition` returns the text that the ledger names, or raises EffectError, LookupError or OSError. `keep` gets the text of
-    a replaced definition. Both are called in threads.
-
-    `on_capacity` gets this node's capacity after connecting and when it changes. None: the node cannot carry VMs now.
+    - `observe`: receives the events for the core.
+    - `told`: receives log entries with the codes in FACTS and these codes: hypervisor-connected, hypervisor-away, vm-not-ours,
+      vm-autostart-off, vm-metadata-wrong, vm-medium-missing, vm-bound, vm-definition-restored, vm-process-ended.
+    - `definition`: returns the XML of a definition that the ledger refers to, or raises EffectError, LookupError or OSError.
+    - `keep`: stores the XML of a definition that is about to be replaced.
+    - `on_capacity`: receives this node's capacity after connecting and on each change, or None if the node cannot run VMs now.
     """
 
     def __init__(
@@ -131,7 +131,7 @@ class Hypervisor:
             task.get_loop().call_exception_handler({"message": "hypervisor", "exception": error, "task": task})
 
     async def _keep(self) -> None:
-        """Connect, report everything, and wait until the connection is lost. Then start again."""
+        """Keep a connection to libvirt: connect, report all VMs, and reconnect whenever the connection is lost."""
         pause = AGAIN_S
         while True:
             self._life += 1
@@ -163,7 +163,7 @@ class Hypervisor:
             lost.cancel()
 
     async def _serve(self, lines: Lines) -> None:
-        """Connect and report everything. Then check regularly for changes that libvirt sends no events for."""
+        """Connect and report all VMs. Then check regularly for changes that libvirt sends no events for."""
         await detached(plainly(lines.connect))
         self._lines = lines
         self._ends.forget()
@@ -179,8 +179,8 @@ class Hypervisor:
                 self._look_at(name)
 
     async def _watch_files(self, lines: Lines) -> None:
-        """For REFRESH_S seconds, read each VM again when libvirt rewrites its definition. While a need of a VM is missing here,
-        also measure the capacity every LACKS_S, because an administrator may be adding it."""
+        """For REFRESH_S seconds, reread each VM whose definition file changes. While this node lacks something that a VM needs,
+        also measure the capacity every LACKS_S, to notice quickly when an administrator adds the missing item."""
         end = asyncio.get_running_loop().time() + REFRESH_S
         while asyncio.get_running_loop().time() < end:
             await asyncio.sleep(EVERY_S)
@@ -191,7 +191,7 @@ class Hypervisor:
                     self._look_at(name)
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
-        """The declared pools that are active. Paths are remembered: disks of a missing pool must not count as local."""
+        """Return the active declared pools. Caches pool paths, so that disks in a vanished pool are not treated as local."""
         paths, active = await within(LOOK_S, lambda: find_pools(lines, self._settings.shared_storage))
         known, self._pools = self._pools, {**self._pools, **paths}
         if known != self._pools:
@@ -220,7 +220,7 @@ class Hypervisor:
         asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(_silent)
 
     def _hear_from(self, life: int) -> Callable[[Told], None]:
-        """The callback for the events of one connection. libvirt calls it in its own thread; it passes them to the loop."""
+        """Return the event callback for one connection. It runs in libvirt's thread and forwards events to the asyncio loop."""
         loop = asyncio.get_running_loop()
 
         def hear(news: Told) -> None:
@@ -259,7 +259,7 @@ class Hypervisor:
                 self._spawn(self._remeasure(self._lines))
 
     def manage(self, names: Mapping[str, VmName]) -> None:
-        """Set the ledger's VMs, by UUID. Only this map can identify the process of a VM that libvirt has lost completely."""
+        """Set the ledger's VMs, by UUID. The map identifies the QEMU process of a VM of which libvirt has no record at all."""
         if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
             self._lost.set()  # force a reconnect, which ends the orphaned process
         self._managed = names
@@ -274,7 +274,7 @@ class Hypervisor:
         """Report every instance. VMs that an action has changed meanwhile are read again first."""
         await self._find_pools(lines)
         turns = dict(self._turns)
-        processes = await detached(leftovers.processes)  # before the survey, so that new VMs are not taken for orphans
+        processes = await detached(leftovers.processes)  # list processes first, so that new VMs do not look like orphans
         sights = await within(LIST_S, lambda: survey(lines, self._rules))
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
             turns = dict(self._turns)
@@ -318,7 +318,7 @@ class Hypervisor:
             self._told("vm-definition-restored", {"vm": name})
 
     async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Sight]) -> list[VmName]:
-        """End the processes of our VMs that libvirt does not know any more. Returns the names of these VMs."""
+        """Terminate the orphaned QEMU processes of managed VMs, which libvirt no longer tracks. Returns the VM names."""
         known = {sight.uuid: (name, sight) for name, sight in {**self._sights, **sights}.items()}
         self._orphans = processes.keys() - {sight.uuid for sight in sights.values() if sight.id >= 0}
         ended = []
@@ -331,7 +331,7 @@ class Hypervisor:
         return ended
 
     def _ended_unheard(self, before: Mapping[VmName, Sight]) -> None:
-        """Report why instances ended while the connection was lost, as far as libvirt remembers it."""
+        """Report why instances ended while the connection was lost, if libvirt still has the shut-off reason."""
         for name, was in sorted(before.items()):
             sight = self._sights.get(name)
             if was.observed is None or sight is None or sight.id >= 0:
@@ -368,7 +368,7 @@ class Hypervisor:
 
     def _tell(self, name: VmName, sight: Sight | None) -> None:
         was = self._sights.get(name)
-        # This read may be older than a recorded end of the instance. Then the next read reports the end and its cause.
+        # If this read still shows the same instance, it may predate a recorded stop event. Leave that event for the next read.
         there = sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
         by_user = None if there else self._ends.take(name)
         self._notice(name, sight, was)
@@ -384,12 +384,16 @@ class Hypervisor:
             self._define(sight)
             self._observe(InstanceChanged(name, self._careful(sight.observed)))
         elif had is not None or by_user is not None or self._turns[name]:
-            # libvirt's list may be ahead of its events. Until the event arrives, the reason of the end is unknown.
+            # libvirt can list a VM as stopped before the stop event arrives. Until then, the cause is unknown (None).
             self._observe(InstanceChanged(name, None, by_user))
 
     def _careful(self, observed: ObservedInstance) -> ObservedInstance:
-        """Adjust the observed state for calls in flight. After an abandoned resume, report RUNNING: it may still succeed. Do
-        not attribute an abandoned suspend to a user. An instance that we are starting stays suspended until it is resumed."""
+        """Adjust the observed state for libvirt calls that are in flight or were cancelled.
+
+        - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
+        - A pause caused by our own cancelled suspend is not attributed to a user.
+        - An instance that we are starting is reported as suspended by a call, because it stays paused until we resume it.
+        """
         name = observed.vm.name
         if observed.state is VmState.RUNNING:
             self._flights.late.discard(name)
@@ -434,7 +438,7 @@ class Hypervisor:
             await within(LOOK_S, lambda: operations.stop_autostart(lines, name))
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
-        """The VMs that libvirt knows and that are not ours, with the reason."""
+        """Return (name, reason) for each VM in libvirt that the cluster does not manage."""
         return tuple((name, sight.why) for name, sight in sorted(self._sights.items()) if sight.why)
 
     def migrations(self) -> dict[VmName, tuple[int, int]]:
@@ -454,7 +458,7 @@ class Hypervisor:
         if lines is None:
             raise EffectError(kind, f"the hypervisor does not answer: {self._why}")
         if isinstance(action, StartVm) and (was := self._sights.get(action.vm.name)) is not None:
-            # Forget the former instance, as the core has. A late read must not report its end as the end of the new instance.
+            # Drop the previous instance, as the core did. Otherwise a late read could report that the new instance has ended.
             self._sights[action.vm.name] = replace(was, id=-1, observed=None)
         flight = self._flights.perform(
             action, lines, self._guard(lines), self._definition, self._keep_text, self._settings, self._ends
@@ -471,7 +475,7 @@ class Hypervisor:
         return outcome
 
     def _guard(self, lines: Lines) -> Callable[[Domain, bool], str]:
-        """A function that returns why a domain is not ours, "" if it is. It is called in threads."""
+        """Return a function, for use in threads, that returns why the cluster does not manage a domain ("" if managed)."""
 
         def why(domain: Domain, anew: bool) -> str:
             name = VmName(domain.name())
@@ -489,6 +493,6 @@ class Hypervisor:
 
 
 def _silent(task: "asyncio.Task[T]") -> None:
-    """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, already has it."""
+    """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()

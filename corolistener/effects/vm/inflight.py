@@ -1,6 +1,6 @@
-"""Calls to libvirt that are in flight. A call that no caller waits for any more may still take effect.
+"""Tracks the libvirt calls that are in flight. A call can still take effect after its caller has stopped waiting.
 
-So a VM is certainly suspended or stopped only when every call that could let it run has returned.
+So a VM is guaranteed to be suspended or stopped only after all calls that could make it run have returned.
 """
 
 import asyncio
@@ -52,10 +52,10 @@ class Flights:
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
         self.late: set[VmName] = set()
-        """VMs that were suspended by a call that no caller waited for any more."""
+        """VMs whose suspend call returned after the call had been abandoned."""
 
     def rogue(self, name: VmName, kind: type[VmAction]) -> bool:
-        """Whether a call of this kind is in flight that no caller waits for."""
+        """Whether an abandoned call of this kind is still in flight for the VM."""
         return any(isinstance(each.action, kind) and each.call.given_up.is_set() for each in self._air.get(name, ()))
 
     def starting(self, name: VmName) -> bool:
@@ -96,9 +96,10 @@ class Flights:
         back: Callable[[], None] = lambda: None,
         slow: bool = False,
     ) -> Outcome:
-        """Run `work` in a thread, and call `back` when it has returned. If cancelled, the thread is notified and continues.
+        """Run `work` in a thread, and call `back` when `work` has returned.
 
-        At most SLOW_MOST `slow` calls run at once. Each keeps its slot until it has returned, even if no caller waits for it.
+        Cancellation sets `call.given_up`, but does not stop the thread. At most SLOW_MOST `slow` calls run at once. A slow call
+        occupies its slot until it returns, even after a cancellation.
         """
         if slow:
             await self._slow.acquire()
@@ -184,6 +185,6 @@ class Flights:
 
 
 def _heard(task: "asyncio.Task[T]") -> None:
-    """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, already has it."""
+    """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()

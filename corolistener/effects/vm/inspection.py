@@ -40,7 +40,7 @@ LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The rules that decide which VMs are ours. `pools`: the paths of declared pools."""
+    """The inputs that determine which VMs the cluster manages. `pools` maps each declared storage pool to its path."""
 
     settings: VmSettings
     me: NodeId
@@ -49,13 +49,15 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """A VM that libvirt knows. `why`: why we would not manage it, "" if we would. `observed`: its instance, or None;
-    it is reported whatever the settings are.
+    """The state of one VM, as read from libvirt.
 
-    `id` is libvirt's number of the instance, a new one after every start. `text` is the definition, empty if the VM is not
-    defined here: it was started without one, or is still arriving. `off`: libvirt's reason for the shut-off state. `own`: the
-    VM's state files that exist only on this node. `saved`: the generation in the label of its saved memory, 0 without such a
-    memory or label.
+    - `id`: libvirt's id of the instance. It changes with every start.
+    - `why`: the reason why the cluster does not manage the VM, or "" for a managed VM.
+    - `observed`: the VM's instance, or None. Instances of unmanaged VMs are reported too.
+    - `text`: the definition. Empty if the VM was started without being defined, or is still migrating to this node.
+    - `off`: libvirt's reason for the shut-off state.
+    - `own`: a description of the VM's state files that exist only on this node.
+    - `saved`: the generation in the label of the VM's saved memory image, or 0 if there is no image or no label.
     """
 
     name: VmName
@@ -72,7 +74,7 @@ class Sight:
 
 
 def find(connection: Connection, name: VmName) -> Domain | None:
-    """The domain with that name, None if libvirt knows none."""
+    """Return the libvirt domain with this name, or None if it does not exist."""
     try:
         return connection.lookupByName(name)
     except libvirt.libvirtError as error:
@@ -82,7 +84,7 @@ def find(connection: Connection, name: VmName) -> Domain | None:
 
 
 def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
-    """The current state of one VM, None if libvirt knows none with that name."""
+    """Return the current state of one VM, or None if libvirt has no VM with this name."""
     with lines.line() as connection:
         for _ in range(LOOKS_MOST):
             domain = find(connection, name)
@@ -92,7 +94,7 @@ def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
                 sight = read(domain, rules, name)
             except libvirt.libvirtError as error:
                 if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
-                    continue  # it disappeared while we read it
+                    continue  # the domain disappeared during the read
                 raise
             after = find(connection, name)
             if after is not None and (max(after.ID(), -1), after.UUIDString()) == (sight.id, sight.uuid):
@@ -101,7 +103,7 @@ def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
 
 
 def survey(lines: Lines, rules: Rules) -> dict[VmName, Sight]:
-    """The current state of every VM that libvirt knows."""
+    """The current state of every VM in libvirt."""
     with lines.line() as connection:
         names = sorted(VmName(domain.name()) for domain in connection.listAllDomains())
     found = ((name, look(lines, rules, name)) for name in names)
@@ -123,7 +125,8 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
     if (state, reason) == REVERTED and live.labelled_id != str(number):
-        # Ignore the old label from the snapshot. The memory is not outdated, because the disks were reverted with it.
+        # The VM was reverted to a snapshot, which restored an old label. Ignore that label: the memory is not outdated, because
+        # the disks were reverted too.
         live = replace(live, generation=0, suspended="", ending=False)
     runs = VmState.SUSPENDED if state in STILL else VmState.RUNNING
     pause = paused(domain, state, reason, live)
@@ -150,7 +153,7 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
 
 
 def saved(domain: Domain) -> int:
-    """The generation of the instance whose memory libvirt has saved, 0 if there is none or if it had no label."""
+    """Return the generation in the label of the VM's saved memory image, or 0 if there is no image or no label."""
     with contextlib.suppress(libvirt.libvirtError, ElementTree.ParseError, ValueError):
         if domain.hasManagedSaveImage():
             return content(domain.managedSaveGetXMLDesc()).generation
@@ -183,7 +186,10 @@ def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
 
 
 def working(domain: Domain) -> bool:
-    """Whether a job is in progress: a migration, dump or save. For an arriving VM only the sending side has statistics."""
+    """Whether a job (migration, dump or save) is in progress.
+
+    Only the source of a migration has job statistics, so the error "unsupported" indicates an incoming migration.
+    """
     try:
         return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)
     except libvirt.libvirtError as error:
@@ -191,7 +197,7 @@ def working(domain: Domain) -> bool:
 
 
 def judge(name: VmName, written: Content, live: Content, rules: Rules, definition: str) -> tuple[Vm, str]:
-    """The VM as the planner sees it, and why it is not ours ("" if it is)."""
+    """Return the VM's description for the planner, and the reason why the cluster does not manage the VM ("" if managed)."""
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks)))
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
@@ -217,7 +223,8 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         later=stored(needs, live.cpu),
     )
     why = _unmanaged(policy, local, rules.settings.manage)
-    return (replace(vm, definition="", later=()) if why else vm), why  # definitions of VMs that are not ours are not shared
+    # The definition of an unmanaged VM is not shared with other nodes.
+    return (replace(vm, definition="", later=()) if why else vm), why
 
 
 def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:
@@ -233,7 +240,7 @@ def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:
 
 
 def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str], frozenset[str]]:
-    """The paths of the declared pools that libvirt knows ("" for a pool without one), and the active pools."""
+    """Look up the declared storage pools in libvirt. Returns their paths ("" if a pool has no path), and the active pools."""
     paths: dict[str, str] = {}
     reached = set()
     with lines.line() as connection:
@@ -246,7 +253,8 @@ def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str],
                 if pool.isActive():
                     reached.add(storage)
             except libvirt.libvirtError:
-                # Pools may have a daemon of their own, virtstoraged. Without it, VMs can still be watched and suspended.
+                # Ignore the error unless the connection is dead. Pools can be served by a separate daemon (virtstoraged), and
+                # VMs can still be watched and suspended while that daemon is down.
                 if not connection.isAlive():
                     raise
     return paths, frozenset(reached)

@@ -1,6 +1,7 @@
-"""QEMU processes of VMs that libvirt does not know any more, because it was restarted without its state directory.
+"""Finds and terminates orphaned QEMU processes. libvirt loses track of them if it restarts without its state directory.
 
-Such a VM executes, but no daemon can suspend it, and a new start would be a second instance. So its process must end first.
+An orphaned VM keeps running, but no daemon can suspend it. Starting the VM again would create a second instance, so the
+orphaned process must be terminated first.
 """
 
 import os
@@ -14,7 +15,7 @@ TERM_MS, KILL_MS = 5000, 5000
 
 
 def processes() -> dict[str, int]:
-    """The process of every VM in this PID namespace, by the VM's UUID. Another namespace belongs to another libvirt."""
+    """Map each VM's UUID to its QEMU pid. Other PID namespaces are skipped, because they belong to another libvirt."""
     here, found = os.readlink(PROC / "self/ns/pid"), {}
     for process in PROC.glob("[0-9]*"):
         try:
@@ -36,7 +37,7 @@ def _uuid(pid: int) -> str:
 
 
 def end(pid: int, uuid: str) -> bool:
-    """End a process of `processes`. Blocks until it is gone. False if it was gone already, or does not end."""
+    """Terminate a QEMU process and wait for it to exit. Returns False if the process was already gone or does not exit."""
     try:
         process = os.pidfd_open(pid)
     except OSError:

@@ -51,7 +51,8 @@ def _compatible(connection: Connection, model: str = "", *features: str) -> bool
     for each in features:
         SubElement(cpu, "feature", policy="require" if each.startswith("+") else "disable", name=each[1:])
     xml = ElementTree.tostring(cpu, "unicode")
-    with contextlib.suppress(libvirt.libvirtError):  # KVM emulates features that the processor lacks, for example x2apic
+    # Ask the hypervisor first, because KVM emulates some features that the processor lacks, for example x2apic.
+    with contextlib.suppress(libvirt.libvirtError):
         if connection.compareHypervisorCPU(None, None, None, "kvm", xml) != libvirt.VIR_CPU_COMPARE_INCOMPATIBLE:
             return True
     try:

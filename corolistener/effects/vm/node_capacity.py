@@ -19,7 +19,7 @@ ASK_S, PROBE_S = 15.0, 3.0
 
 
 class Room:
-    """Measures the capacity. If the probe of a storage hangs, the storage is unreachable until the probe has ended."""
+    """Measures this node's capacity for VMs. A storage counts as unreachable for as long as its probe hangs."""
 
     def __init__(self, settings: VmSettings, me: NodeId) -> None:
         self._settings, self._me = settings, me
@@ -31,7 +31,7 @@ class Room:
         self.measured_at = 0.0
 
     def forget(self) -> None:
-        """Forget the last capacity, so that the next one is reported in any case."""
+        """Clear the cached capacity, so that the next measurement is reported even if nothing has changed."""
         self._told = None
 
     async def measure(self, lines: Lines, pools: frozenset[str]) -> Capacity | None:

@@ -54,7 +54,7 @@ KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | getattr(libvirt, "VIR_DOMAIN_UND
 """Flags for undefining a VM that keep data that cannot be restored: firmware variables and the state of a TPM."""
 HOPELESS = frozenset(
     {
-        libvirt.VIR_ERR_CONFIG_UNSUPPORTED,  # the machine type, a device, the CPU mode
+        libvirt.VIR_ERR_CONFIG_UNSUPPORTED,  # unsupported machine type, device or CPU mode
         libvirt.VIR_ERR_CPU_INCOMPATIBLE,
         libvirt.VIR_ERR_OS_TYPE,
         libvirt.VIR_ERR_XML_ERROR,
@@ -77,14 +77,14 @@ Guard = Callable[[Domain, bool], str]
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One action in progress. `given_up` is set when no caller waits for it any more."""
+    """One action in progress. `given_up` is set when the action is abandoned, for example because it was cancelled."""
 
     lines: Lines
     guard: Guard
     given_up: threading.Event = field(default_factory=threading.Event)
 
     def step(self, action: str) -> None:
-        """Raise EffectError if no caller waits any more, so that the next step is not taken."""
+        """Raise EffectError if the action was abandoned. Call this before each step that cannot be undone."""
         if self.given_up.is_set():
             raise EffectError(action, "given up")
 
@@ -118,7 +118,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
             raise EffectError("StartVm", f"it would not be ours: {why}")
         outcome = DONE
         if domain.hasManagedSaveImage():
-            # libvirt would restore the saved memory, even if the VM's disks have been used elsewhere since.
+            # Never start with a saved memory image: libvirt would restore it, even if another node has used the disks since.
             if not 0 < (generation := saved(domain)) < action.generation:
                 use, discard = (commands.virsh(verb, domain.name()) for verb in ("start", "managedsave-remove"))
                 return Outcome(Result.REFUSED, f"its memory was saved here: `{use}` continues with it, `{discard}` discards it")
@@ -158,12 +158,15 @@ def _defined(call: Call, connection: Connection, domain: Domain | None, action: 
         if old is not None:
             keep(VmName(old.name()), domain_xml.canonical(old.XMLDesc(DEFINITION)))
     if other is not None:
-        _undefine(other)  # if this fails, `defineXML` raises the reason
+        _undefine(other)  # a failure is ignored here, because `defineXML` then raises an error
     return connection.defineXML(domain_xml.optional_media(found.decode()))
 
 
 def _same(connection: Connection, action: StartVm) -> Domain | None:
-    """Return the domain with the VM's UUID but another name, or None. It was renamed by a user, or is an old definition."""
+    """Return the domain that has the VM's UUID but a different name, or None.
+
+    Such a domain exists if a user has renamed the VM, or if an old definition is left on this node.
+    """
     if not action.vm.uuid:
         return None
     try:
@@ -176,7 +179,11 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 
 
 def _create(call: Call, domain: Domain) -> None:
-    """Create a suspended instance. libvirt's test hypervisor cannot start a VM paused, but it runs no guest code anyway."""
+    """Create a suspended instance.
+
+    libvirt's test hypervisor cannot start a VM paused, so there the VM is started and then suspended. This is safe, because the
+    test hypervisor runs no guest code.
+    """
     if call.lines.kind == ALONE:
         domain.create()
         domain.suspend()
@@ -205,7 +212,7 @@ def mark(call: Call, action: MarkVm) -> Outcome:
 
 
 def resume(call: Call, action: ResumeVm) -> Outcome:
-    """Resume the VM. An instance that is still arriving from another node is refused: it runs when it is complete."""
+    """Resume the VM. Fails during an incoming migration, because the VM resumes by itself when the migration completes."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("ResumeVm", "there is no copy of it here")
@@ -217,7 +224,7 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
         if _incoming(domain, reason):
             raise EffectError("ResumeVm", "it is just arriving from another node")
         if reason in GOING and not _starts(reason) and working(domain):
-            # domain.resume() would wait 30 s for libvirt's lock.
+            # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
         call.step("ResumeVm")
         domain.resume()
@@ -228,8 +235,8 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
 def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> Outcome:
     """Suspend the VM, and ensure that it does not resume by itself.
 
-    `starting`: our start of the VM is in flight, and will leave it suspended. `migrating`: our migration of the VM is in
-    flight, and must be aborted.
+    - `starting`: True if our start of the VM is in flight. That start will leave the VM suspended.
+    - `migrating`: True if our migration of the VM is in flight. That migration is aborted.
     """
     with call.lines.line() as connection:
         domain = find(connection, action.name)
@@ -245,12 +252,14 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
                 return DONE
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
                 if _incoming(domain, reason):
-                    # The instance would run as soon as the other node has sent everything. Only destroying it prevents that.
+                    # An incoming instance starts to run when its migration completes. The only way to prevent this is to
+                    # destroy the instance.
                     domain.destroy()
                     return Outcome(Result.DONE, facts=(("incoming", "destroyed"),))
                 if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and domain.state()[0] == state:
                     return DONE
-                # If a migration fails, libvirt resumes the VM, even if it was suspended meanwhile.
+                # Abort the job and check again: after a failed migration, libvirt resumes even a VM that was suspended
+                # meanwhile.
                 _abort(domain)
                 time.sleep(SETTLE_S)
                 continue
@@ -262,7 +271,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
 
 
 def _unlabel(domain: Domain, by: str) -> None:
-    """Remove a stale pause label. It would later report that the user, or this node, wants the VM suspended."""
+    """Remove the label `suspended` if its value is `by`. A stale label would give a later pause the wrong cause."""
     with contextlib.suppress(libvirt.libvirtError):
         if f'suspended="{by}"' in domain.metadata(ELEMENT, domain_xml.COPY, LIVE):
             _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
@@ -273,7 +282,7 @@ def _starts(reason: int) -> bool:
 
 
 def _incoming(domain: Domain, reason: int) -> bool:
-    """Whether the VM's memory is still arriving from another node: only the sending side has job statistics."""
+    """Whether the VM is still migrating to this node. On the target of a migration, jobStats() fails as unsupported."""
     if reason != libvirt.VIR_DOMAIN_PAUSED_MIGRATION:
         return False
     try:
@@ -336,12 +345,13 @@ def _undefine(domain: Domain) -> str:
 
 
 def shut_down(call: Call, action: ShutDownVm) -> Outcome:
-    """Press the VM's power button. The guest decides what happens then."""
+    """Request a shutdown by pressing the VM's virtual power button. The guest can ignore the request."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             return ABSENT
         call.step("ShutDownVm")
-        with contextlib.suppress(libvirt.libvirtError):  # a restarted daemon must know that it requested the shutdown
+        # Record the request in the label, so that a restarted daemon does not attribute the shutdown to a user.
+        with contextlib.suppress(libvirt.libvirtError):
             _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
         domain.shutdown()
     return DONE
@@ -353,8 +363,9 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         if domain is None or not active(domain):
             raise EffectError("MigrateVm", "there is no copy of it here")
         call.step("MigrateVm")
-        _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)  # the definition may have changed since the start
-        call.step("MigrateVm")  # marking may have waited for libvirt's lock
+        # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
+        _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
+        call.step("MigrateVm")  # check for cancellation again, because `_mark` can block on libvirt's lock
         flags = MIGRATE | (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
         if not domain.isPersistent():
             flags &= ~libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
@@ -381,7 +392,7 @@ def progress(lines: Lines, name: VmName) -> tuple[int, int] | None:
 
 
 def edit(call: Call, action: EditVm) -> Outcome:
-    """Write the policy into the definition and the running instance, so that they agree. Works for any VM, ours or not."""
+    """Write the policy into the definition and the running instance, so that they agree. Also works for unmanaged VMs."""
     with call.lines.line() as connection:
         domain = find(connection, action.name)
         if domain is None or is_other(domain, action.uuid):
@@ -401,7 +412,7 @@ def define(lines: Lines, text: bytes) -> None:
 
 
 def stop_autostart(lines: Lines, name: VmName) -> None:
-    """Turn off libvirt's autostart: it would start the VM without checking whether it runs on another node."""
+    """Turn off autostart, because libvirt would start the VM even if the VM already runs on another node."""
     with lines.line() as connection:
         domain = find(connection, name)
         if domain is not None and domain.autostart():

@@ -1,4 +1,4 @@
-"""The administrator's settings for VMs: the hypervisor, which VMs are ours, and how much of a node they may use."""
+"""The administrator's settings for VMs: the hypervisor, which VMs the cluster manages, and the resource limits per node."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 UNSAFE = "unsafe"
 MIGRATE_URIS = {"QEMU": "qemu+tls://{address}/system", "Xen": "xen+tls://{address}/"}
-"""The default for `migrate_uri`: libvirtd's own port with certificates on both sides, as in libvirt's own default."""
+"""The default `migrate_uri` for each hypervisor. Like libvirt's default, it uses TLS with server and client certificates."""
 
 
 class Manage(Enum):
@@ -23,12 +23,13 @@ class Manage(Enum):
 class VmSettings:
     """The settings in the section [vms].
 
-    `shared_storage`: directories ("/srv/shared"), "pool:NAME", "rbd:POOL", "rbd" (any pool), "iscsi".
-
-    `migrate_uri`: the URI of another node's libvirtd; `{address}` becomes that node's ring address. Empty: MIGRATE_URIS. The
-    parameter `unsafe=1` in it is only for labs: it also migrates VMs whose disks libvirt cannot prove to be shared or uncached.
-    It is our own parameter and is not passed to libvirt.
-    `migrate_tls`: QEMU encrypts the memory in transit. `migrate_uri` encrypts only the traffic between the libvirtds.
+    - `shared_storage`: the declared shared storages. Each is a directory ("/srv/shared"), "pool:NAME", "rbd:POOL", "rbd" (any
+      pool) or "iscsi".
+    - `migrate_uri`: the URI of another node's libvirtd, in which `{address}` stands for that node's ring address. If empty,
+      MIGRATE_URIS applies. The URI parameter `unsafe=1` is only for labs: it allows a migration even if libvirt cannot verify
+      that the disks are shared or uncached. This parameter is our own, and is removed before libvirt gets the URI.
+    - `migrate_tls`: True if QEMU encrypts the VM's memory in transit. TLS in `migrate_uri` encrypts only the traffic between
+      the libvirt daemons.
     """
 
     uri: str = "qemu:///system"
@@ -42,8 +43,13 @@ class VmSettings:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a VM migrates to. `uri`: the other libvirtd. `data`: the address that receives the memory. `unsafe`: libvirt does
-    not check the disks. `tls`: the memory is encrypted."""
+    """The destination of a migration.
+
+    - `uri`: the URI of the destination's libvirtd.
+    - `data`: the address that receives the VM's memory.
+    - `unsafe`: True if libvirt skips its safety check of the disks.
+    - `tls`: True if the memory is encrypted in transit.
+    """
 
     uri: str
     data: str

@@ -1,8 +1,8 @@
 """Determines why an instance ended: a user ended it, we ended it, or it failed or moved.
 
 libvirt first reports SHUTDOWN: either the guest turned itself off, or the node told QEMU to end. STOPPED follows. If a call to
-libvirt destroyed, shut down or saved the VM, a user wanted that. A crash, a killed QEMU and a migration are not a user's
-decision. Neither is an end that this daemon requested.
+libvirt destroyed, shut down or saved the VM, the stop is attributed to a user, unless this daemon requested it. A crash, a
+killed QEMU and a migration are never attributed to a user.
 """
 
 import math
@@ -35,7 +35,7 @@ REMEMBERED = {
 
 
 class Ends:
-    """Ends of instances that have not been reported to the core yet. `clock` returns seconds."""
+    """Records why instances stopped, until the cause is reported to the core. `clock` returns the time in seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -44,7 +44,7 @@ class Ends:
         self._ended: dict[VmName, bool] = {}
 
     def ask(self, name: VmName, within_s: float = math.inf) -> None:
-        """Record that we requested the end of the instance. An end in the next `within_s` seconds is attributed to us."""
+        """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
         self._asked[name] = self._clock() + within_s
 
     def begin(self, name: VmName) -> None:
@@ -58,7 +58,7 @@ class Ends:
     def stopped(self, name: VmName, detail: int) -> None:
         """Record libvirt's STOPPED event, and decide whether a user ended the instance."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
-        if self._asked.get(name) != math.inf:  # otherwise our call is in flight and sets the limit when it returns
+        if self._asked.get(name) != math.inf:  # inf: our stop call is still in flight, and sets the deadline when it returns
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN
@@ -69,12 +69,15 @@ class Ends:
         return self._ended.pop(name, None)
 
     def remembered(self, name: VmName, reason: int) -> bool | None:
-        """Whether a user ended the VM, if the event of its end was lost. None if libvirt does not know."""
+        """Return whether a user stopped the VM, according to libvirt's shut-off `reason`. None if the reason is unknown.
+
+        This is the fallback for a stop event that was missed.
+        """
         by_user = REMEMBERED.get(reason)
         ours = self._asked.get(name, -math.inf) >= self._clock()
         return by_user and not ours if by_user is not None else None
 
     def forget(self) -> None:
-        """Forget all recorded ends after a reconnect, because they may be stale."""
+        """Forget all recorded stop events after a reconnect, because they may be stale."""
         self._turned_off.clear()
         self._ended.clear()

@@ -9,8 +9,12 @@ NAMED = ("rbd", "iscsi", "volume")
 
 
 class Disk(NamedTuple):
-    """The location of a disk. `kind`: libvirt's type (file, block, dir, volume) or a network protocol (rbd, iscsi). `place`: a
-    path, POOL/IMAGE for rbd, or the pool of a volume. `target`: the disk's name in the VM."""
+    """The location of a disk.
+
+    - `target`: the disk's name in the VM.
+    - `kind`: libvirt's disk type (file, block, dir, volume), or a network protocol (rbd, iscsi).
+    - `place`: a path, POOL/IMAGE for rbd, or the pool name for a volume.
+    """
 
     target: str
     kind: str
@@ -44,7 +48,7 @@ def _below(disk: Disk, directory: str) -> bool:
 
 
 def reached(storage: str, active: Collection[str]) -> bool:
-    """Whether this node can reach a declared storage. `active`: the active pools. May hang as long as a dead server does."""
+    """Whether this node can reach a declared storage. `active` lists the active pools. Can hang if a file server is down."""
     if storage.startswith("/"):
         return os.path.isdir(storage)
     return storage in active if storage.startswith(POOL) else True

@@ -1,1 +1,4 @@
-"""The protocol between local programs and the daemon: `frames` describes it; the others read requests and make answers."""
+"""The protocol between local programs and the daemon.
+
+The module `frames` defines the protocol. The other modules parse requests and build answers.
+"""

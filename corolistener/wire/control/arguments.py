@@ -1,4 +1,4 @@
-"""Checks requests when they arrive, and refuses arguments that a message, a file or a log line cannot hold."""
+"""Validates incoming requests, and rejects arguments that cannot be represented in a message, a file or a log line."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -7,10 +7,10 @@ from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 WHOLE_MOST = 2**53 - 1
-"""The largest whole number that JSON, messages and files keep exactly."""
+"""The largest integer that JSON, ring messages and files can represent exactly."""
 DEEP_MOST = 4
 TEXT_MOST = 1024
-"""Maximum length of a text in bytes. Only a whole file may be longer."""
+"""Maximum length of a string argument in bytes. Arguments that contain a whole file are exempt."""
 LIST_MOST = 1000
 SHOWN_MOST = 60
 LONG = {("config-push", "text")}
@@ -75,7 +75,7 @@ def _leaf(value: object, long: bool) -> None:
 
 
 def node_in(args: Frame, key: str, optional: bool = False) -> NodeId:
-    """Return a node id, or 0 if it is `optional` and missing. Raises RequestRefused."""
+    """Return the argument `key` as a node id, or 0 if the argument is `optional` and missing. Raises RequestRefused."""
     value = args.get(key)
     if value is None and optional:
         return NodeId(0)
@@ -85,7 +85,7 @@ def node_in(args: Frame, key: str, optional: bool = False) -> NodeId:
 
 
 def nodes_in(args: Frame, key: str) -> tuple[NodeId, ...]:
-    """Return the node ids of a list. Raises RequestRefused."""
+    """Return the list argument `key` as a tuple of node ids. Raises RequestRefused."""
     value = args.get(key)
     if not isinstance(value, list):
         raise RequestRefused("bad-request", f"{key}: expected a list of node ids, found {shown(value)}")

@@ -117,7 +117,7 @@ CLIENT_MOST = 96 * 1024
 RING_S = 60.0
 """Seconds that `bind`, `unbind` and `flush` wait for the ring, which delivers nothing while the membership changes."""
 QUEUED = 128
-"""Maximum number of queued events for a client. A client that does not read them is then disconnected."""
+"""Maximum number of unread events for a client. A client that exceeds this limit is disconnected."""
 RUN_DIRECTORY = "/run/corolistener"
 CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
@@ -169,7 +169,8 @@ VERBS = {
 }
 """The socket that each verb needs. The admin socket also accepts all CLIENT verbs, except CLIENT_ONLY."""
 CLIENT_ONLY = ("subscribe", "bind", "unbind")
-"""Verbs for events and messages. The admin socket refuses them, because it allows few connections and has no time limit."""
+"""Verbs for events and messages. These verbs are rejected on the admin socket, because that socket allows only a few
+connections and its use of event loop time is not limited."""
 PROGRESS = {
     "votes": ("node", "votes"),
     "leaving": (),
@@ -186,8 +187,11 @@ LENGTH = struct.Struct(">I")
 
 
 class FrameError(CorolistenerError):
-    """The bytes are not a valid frame. `number` is the id of the request, or None if no id can be read. `ends`: the connection
-    must end, because the start of the next frame is unknown."""
+    """The bytes are not a valid frame.
+
+    - `number`: the request id, or None if no id can be read.
+    - `ends`: True if the connection must be closed, because the start of the next frame is unknown.
+    """
 
     def __init__(self, why: str, number: int | None = None, ends: bool = False) -> None:
         self.number, self.ends = number, ends
@@ -257,7 +261,8 @@ def _object(body: bytes) -> Frame:
 
 
 def _whole(digits: str) -> int | float:
-    """Parse an integer. An overlong one becomes infinity, which no verb accepts, so its request is parsed and then refused."""
+    """Parse a JSON integer. An integer with too many digits becomes infinity, so that the request can still be parsed and is
+    then rejected by the argument check."""
     return float("inf") if len(digits) > DIGITS_MOST else int(digits)
 
 

@@ -29,7 +29,7 @@ NAME_MOST, UUID_MOST = 255, 64
 """Maximum length of a VM's name (bytes) and UUID (characters). Hypervisors use the name as a file name."""
 RANK_MOST = 2**31 - 1
 REASON_MOST = 500
-"""Maximum characters in the reason for a panic: the reason is shown at the top of every output."""
+"""Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""
 
 
 def orders(verb: str) -> bool:
@@ -61,7 +61,10 @@ def order_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> Order:
 
 
 def policy_in(args: Frame, nodelist: Iterable[NodeId]) -> Policy:
-    """Return the changes of a VM's policy. Raises RequestRefused, also if there are none or a node is not in the nodelist."""
+    """Return the requested changes to a VM's policy.
+
+    Raises RequestRefused if an argument is invalid, no change is given, or a node is not in the nodelist.
+    """
     nodes = args.get("nodes")
     if nodes is not None:
         nodes = frozenset(nodes_in(args, "nodes"))
@@ -89,8 +92,10 @@ def name_in(args: Frame) -> VmName:
 
 
 def start_in(args: Frame) -> tuple[VmName, str, tuple[str, ...]]:
-    """Return name, UUID and disks of the VM that libvirt is about to start. The UUID is '' if the hook has another version.
-    Raises RequestRefused."""
+    """Return the name, UUID and disks of the VM that libvirt is about to start. Raises RequestRefused.
+
+    The UUID is '' if the request comes from a version of the libvirt hook that does not send a UUID.
+    """
     uuid, disks = args.get("uuid", ""), args.get("disks", [])
     if not isinstance(uuid, str) or len(uuid) > UUID_MOST:
         raise RequestRefused("bad-request", f"uuid: expected a UUID, found {shown(uuid)}")
@@ -138,7 +143,7 @@ def change_of(verb: str, args: Frame) -> Change:
                 pass
     except KeyError as missing:
         raise RequestRefused("bad-request", f"{verb}: {missing.args[0]} is missing") from None
-    except (TypeError, ValueError) as error:  # base64 raises binascii.Error, which is a ValueError, and plain ValueErrors
+    except (TypeError, ValueError) as error:  # invalid base64 raises ValueError or its subclass binascii.Error
         raise RequestRefused("bad-request", f"{verb}: {error}") from None
     raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")
 
@@ -170,7 +175,10 @@ def _pushed(args: Frame) -> PushText:
 
 
 def whole_in(args: Frame, name: str, most: int, default: int | None = None) -> int:
-    """Return a whole number from 0 to `most`. Raises RequestRefused, or KeyError if it is missing and has no default."""
+    """Return the argument `name` as an integer from 0 to `most`.
+
+    Raises RequestRefused if the value is invalid, and KeyError if the argument is missing and has no default.
+    """
     value = args.get(name)
     if value is None:
         if default is None:

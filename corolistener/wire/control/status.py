@@ -19,8 +19,11 @@ _STATES = {True: "held", False: "none", None: "in-doubt"}
 def status_frame(
     status: Status, uptime_ms: int, cloud: CloudAddress | None, unusable: str = "", silent: bool | None = None
 ) -> Frame:
-    """Return the answer to `status`, with the keys in cli/json_keys. `unusable`: why the current settings file cannot be used.
-    `silent`: True if libvirt does not call our hook, None if that is not known yet."""
+    """Return the answer to the `status` request. cli/json_keys describes the keys.
+
+    - `unusable`: the reason why the current settings file cannot be used, or "".
+    - `silent`: True if libvirt does not call corolistener's hook, or None if that is not known yet.
+    """
     duties = dict(status.duties)
     own = next((n for n in status.nodes if n.id == status.me), None)
     role = "none"

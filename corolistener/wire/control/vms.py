@@ -46,7 +46,7 @@ def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]
 
 
 def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:
-    """Return the unmanaged VMs of this node, and those that members report and that are not in the ledger."""
+    """Return this node's unmanaged VMs, plus the VMs that members report but the ledger does not contain."""
     found: list[Frame] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
     for node, each in core.unmanaged():
         found = [one for one in found if one["name"] != each.vm.name]
