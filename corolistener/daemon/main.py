@@ -9,6 +9,7 @@ import subprocess
 import sys
 import traceback
 from collections.abc import Awaitable, Coroutine, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -365,7 +366,7 @@ class _Shell:
         if fixed:
             log.say("settings-need-restart", tables=" ".join(fixed))
         node.unusable = ""
-        node.reconfigure(fresh, cluster)
+        node.reconfigure(replace(fresh, paths=node.settings.paths, locks=node.settings.locks), cluster)
         await detached(partial(_keep_settings, fresh, self._path, log))
 
 

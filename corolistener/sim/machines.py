@@ -51,8 +51,9 @@ class Machine:
     powered: bool = False
     booting: bool = False
     """The machine has power, and its daemon has not been started yet."""
-    suspended: bool = False
-    """The machine's clock was stopped for a while, so the node's own time measurements are wrong."""
+    suspended: int = 0
+    """The number of suspensions of this machine that are going on, or that ended less than one lease ago. The machine's clock
+    stood still, so checkers accept a lease that is too long during this time."""
     went_back: int | None = None
     """The number of writes at the time when the ledger file was replaced by an older one."""
     address: bool = False

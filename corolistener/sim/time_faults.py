@@ -26,15 +26,20 @@ def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo
     if world.estate is None or not world.estate.options.weak or daemon is None or daemon.paused:
         return None
     watchdog, since = world.estate.nodes[node].watchdog, world.heap.now
-    boot = world.machines[node].boot
+    machine = world.machines[node]
+    boot = machine.boot
     watchdog.hold()
     world.freeze(node, True)
-    world.machines[node].suspended = True
+    machine.suspended += 1
 
     def end() -> None:
         if watchdog.held is not None and world.machines[node].boot == boot:
             world.offset[node] -= world.heap.now - since
         world.freeze(node, False)
+        world.heap.at(world.heap.now + daemon.pump.core.state.lease.duration_ms, lease_over)
+
+    def lease_over() -> None:
+        machine.suspended -= 1
 
     return end
 

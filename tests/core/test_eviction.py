@@ -135,3 +135,10 @@ def test_what_counts_as_outdated(instances: tuple[Report, ...], ends: bool) -> N
     s = master(*instances)
     ended(s, BEGIN)
     assert ended(s, late(s)) == [BACK] * ends
+
+
+@pytest.mark.parametrize(("generation", "evicted"), [(0, []), (1, [BACK])])
+def test_another_vm_of_the_same_name_counts_only_if_the_cluster_started_it(generation: int, evicted: list[NodeId]) -> None:
+    s = master(Report(replace(A, uuid="other"), VmState.RUNNING, generation))
+    s.replica.ledger.take(Rows(placed=(Placed(replace(A, uuid="ours"), OTHER, 2),)))
+    assert ended(s, BEGIN) + ended(s, late(s)) == evicted

@@ -47,6 +47,7 @@ class Said:
         self.done.append("ready")
 
     def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
+        self.settings = settings
         self.done.append(f"reconfigure {cluster.id.version}")
 
 
@@ -213,3 +214,14 @@ def test_logrotate_s_signal_reads_nothing(lived: Any, monkeypatch: pytest.Monkey
 
     assert lived(story) == ""
     assert old.exists()
+
+
+def test_directories_stay_until_a_restart(lived: Any) -> None:
+    """Otherwise `let-go` would look for the lock files in the wrong directory."""
+
+    async def story(node: Said) -> None:
+        node.settings = Settings(locks=settings_module.Locks("/in/use"))
+        await reload(node)
+        assert node.settings.locks.directory == "/in/use"
+
+    assert "settings-need-restart tables=locks" in lived(story)

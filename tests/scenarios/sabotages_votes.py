@@ -26,7 +26,7 @@ VOTES: dict[str, list[tuple[Any, str, Any]]] = {
     "nodes that were added are a majority alone": [(view_changes, "wholes", _lists_alone)],
     "a change may cost the quorum": [(change_requests, "_costs_quorum", lambda s, cluster: "")],
     "one file changes several votes": [(change_requests, "_votes_changed", lambda s, cluster: 0)],
-    "a replica whose daemon is restarted is none": [(mastership, "_returning", lambda s: ())],
+    "a replica whose daemon is restarted is none": [(mastership, "returning", lambda s: ())],
     "votequorum is never told what it expects": [(recount, "reconcile", lambda s, now: None)],
     "a node stays although no ring lasts with it": [(connectivity, "reconcile", lambda s, now: None)],
     "any corosync is the cluster's own": [(belonging, "foreign", lambda s: "")],

@@ -16,9 +16,13 @@ from corolistener.ids import Instant, NodeId
 
 
 def outdated(s: FencingScope, node: NodeId) -> list[Report]:
-    """Return the node's instances of VMs that are placed elsewhere. Omit suspended rogue instances: they belong to users."""
-    instances, rows = s.group.peers[node].inventory.instances, s.replica.ledger.placements
-    placed = [(each, rows[each.vm.name]) for each in instances if each.vm.name in rows]
+    """Return the node's instances of VMs that are placed elsewhere.
+
+    Suspended rogue instances are omitted, and so are unmanaged VMs that only share a name (rule 9): both belong to users.
+    """
+    ledger = s.replica.ledger
+    ours = [each for each in s.group.peers[node].inventory.instances if each.generation or ledger.row_of(each.vm)]
+    placed = [(each, ledger.placements[each.vm.name]) for each in ours if each.vm.name in ledger.placements]
     return [each for each, row in placed if node not in row.holders and not (each.rogue and each.state is VmState.SUSPENDED)]
 
 

@@ -67,7 +67,7 @@ def choose(s: MastershipScope) -> Facts:
     # change of master can change the result again. The repetition cannot wait for a later step, because all members must reach
     # the result at the same position in the message order.
     for _ in range(len(standing) + 1):
-        master = election.elect(standing, s.in_force.file, s.elected.database, _returning(s))
+        master = election.elect(standing, s.in_force.file, s.elected.database, returning(s))
         if master == s.elected.master:
             break
         s.elected.master = master
@@ -86,7 +86,8 @@ def choose(s: MastershipScope) -> Facts:
         _tell(s, standing)
 
 
-def _returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
+def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
+    """Return the nodelist entries of the nodes whose daemon is restarting."""
     return tuple(s.entry(node) for node in s.group.pending)
 
 
@@ -98,7 +99,7 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
         s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
     else:
         s.tell("master", NoteCode.MASTER, node=s.elected.master)
-    replicated = election.has_replica(standing, s.in_force.file, s.elected.database, _returning(s))
+    replicated = election.has_replica(standing, s.in_force.file, s.elected.database, returning(s))
     for candidate in standing:
         whys = [why.value for why in election.obstacles(candidate, s.in_force.file, replicated)]
         if whys:

@@ -139,7 +139,7 @@ class Status:
 def status_of(s: StatusScope, now: Instant) -> Status:
     group = s.group
     standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
-    replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database)
+    replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database, mastership.returning(s))
     nodes = tuple(
         NodeStatus(
             id=entry.id,

@@ -99,8 +99,8 @@ def on_disk(need: str) -> bool:
         case "directory":
             return os.path.isdir(name)
         case "hugepages":
-            sizes = [f"hugepages-{name.removesuffix(' KiB')}kB"] if name.endswith(" KiB") else os.listdir(HUGEPAGES)
-            return any(_pages(HUGEPAGES / each / "nr_hugepages") for each in sizes)
+            size = name.removesuffix(" KiB") if name.endswith(" KiB") else "*"
+            return any(map(_pages, HUGEPAGES.glob(f"hugepages-{size}kB/nr_hugepages")))
         case _:
             try:
                 return bool(socket.if_nametoindex(name))

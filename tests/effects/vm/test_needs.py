@@ -13,6 +13,7 @@ from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.detached import detached
 from corolistener.effects.vm import node_capacity
+from corolistener.effects.vm.needs import on_disk
 
 from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
 
@@ -155,3 +156,8 @@ def test_a_vm_starts_and_migrates_without_its_cd(pair: tuple[WithCd, WithCd], cl
             iso.unlink()
 
     asyncio.run(story())
+
+
+def test_a_kernel_without_huge_pages_lacks_them(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr("corolistener.effects.vm.needs.HUGEPAGES", tmp_path / "missing")
+    assert not on_disk("hugepages of any size")
