@@ -27,7 +27,7 @@ HABITS = {
     r"\bshall\b": (2, "must, may or can"),
     r"\bso (?:many|long)\b(?! (?:that|as)\b)": (0, "the number with its unit"),
     r"\b(?!there )\w+ (?:is|are) none\b": (2, "is not ..., or does not exist"),
-    r"\bthe ones? (?:that|who|which)\b": (7, "the noun"),
+    r"\bthe ones? (?:that|who|which)\b": (5, "the noun"),
     r", for (?:it|they|there|he|she) ": (0, "because"),
     r"(?:[.:] |\"\"\")Where [^.?]*, ": (0, "if or when"),
     r"\blets? go\b": (7, "releases"),

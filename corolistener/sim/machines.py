@@ -52,8 +52,8 @@ class Machine:
     booting: bool = False
     """The machine has power, and its daemon has not been started yet."""
     suspended: int = 0
-    """The number of suspensions of this machine that are going on, or that ended less than one lease ago. The machine's clock
-    stood still, so checkers accept a lease that is too long during this time."""
+    """The number of suspensions of this machine that are going on, or that ended less than a lease and a watchdog timeout ago.
+    The machine's clock stood still, so checkers accept that its lease and its watchdog expire late."""
     went_back: int | None = None
     """The number of writes at the time when the ledger file was replaced by an older one."""
     address: bool = False

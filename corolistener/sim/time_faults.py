@@ -36,9 +36,9 @@ def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo
         if watchdog.held is not None and world.machines[node].boot == boot:
             world.offset[node] -= world.heap.now - since
         world.freeze(node, False)
-        world.heap.at(world.heap.now + daemon.pump.core.state.lease.duration_ms, lease_over)
+        world.heap.at(world.heap.now + daemon.pump.core.state.lease.duration_ms + watchdog.timeout_ms, caught_up)
 
-    def lease_over() -> None:
+    def caught_up() -> None:
         machine.suspended -= 1
 
     return end
