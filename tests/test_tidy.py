@@ -26,7 +26,7 @@ HABITS = {
     r"\b(?:is|are|was|were|has|have|had) to be\b": (5, "must be, or should be"),
     r"\bshall\b": (2, "must, may or can"),
     r"\bso (?:many|long)\b(?! (?:that|as)\b)": (0, "the number with its unit"),
-    r"\b(?!there )\w+ (?:is|are) none\b": (2, "is not ..., or does not exist"),
+    r"\b(?!there )\w+ (?:is|are) none\b": (1, "is not ..., or does not exist"),
     r"\bthe ones? (?:that|who|which)\b": (5, "the noun"),
     r", for (?:it|they|there|he|she) ": (0, "because"),
     r"(?:[.:] |\"\"\")Where [^.?]*, ": (0, "if or when"),
