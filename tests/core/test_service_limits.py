@@ -12,7 +12,7 @@ from corolistener.core.membership.facts import ServiceReleased, ViewFormed
 from corolistener.core.membership.formation import NOWHERE, form
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry, Timing
-from corolistener.core.model.rows import Known
+from corolistener.core.model.rows import Known, Rows
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.actions import KillService, Multicast, StopService
 from corolistener.core.protocol.events import Probed
@@ -166,3 +166,11 @@ def test_what_the_first_look_of_a_process_finds_counts_at_once() -> None:
     s = acting().state
     ability.probed(s, Probed(("no device",)), Instant(0))
     assert s.ability.unable == "no device"
+
+
+def test_a_restarted_daemon_keeps_the_shorter_limit_that_the_others_know() -> None:
+    s = acting().state
+    s.role.serves_ms = 15_000
+    s.replica.ledger.take(Rows(known=(replace(known(), node=s.me),)))
+    service_limits.recalled(s)
+    assert s.role.serves_ms == 2000

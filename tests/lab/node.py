@@ -4,6 +4,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -241,6 +242,7 @@ class Node(Machine):
 
     def log_text(self) -> str:
         """Return the text of the daemon's log file."""
+        time.sleep(max(0.0, self.cluster.logged_at - time.monotonic()))
         path = self.path("/var/log/corolistener.log")
         return path.read_text(errors="replace") if path.exists() else ""
 

@@ -67,7 +67,7 @@ def test_without_a_proof_nothing_starts_until_an_operator_confirms() -> None:
         made.start("web", n3)
         n3.power_off()
         wait_for(lambda: debts(made, n3, [n1, n2]), "both say what is owed")
-        assert noted(n1, "proof-missing", node=3)
+        wait_for(lambda: noted(n1, "proof-missing", node=3), "the master logs it")
         stays(lambda: made.witness.running_on("web") == [], "nothing starts", 3)
         n2.cli("fence", "--confirm", "n3")
         made.runs_on("web", n1, n2)
