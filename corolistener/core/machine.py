@@ -252,7 +252,7 @@ class Core(Questions):
             dropping=drop,
             releasing={each.ticket: each for each in releases},
         )
-        return self.broken.proceed(s.pace.last_step)
+        return [*self.broken.proceed(s.pace.last_step), *ledger_requests.abandoned(s)]
 
     def next_deadline(self) -> Instant | None:
         """Return the time by which `step(TimePassed())` must be called, or None if no call is needed.
@@ -260,8 +260,3 @@ class Core(Questions):
         The time can be earlier than necessary, but is never too late.
         """
         return self.state.pace.deadline if self.broken is None else self.broken.deadline
-
-    @property
-    def surveys_links(self) -> bool:
-        """Whether this node needs to know which nodes hear each other (`LinksSurveyed`)."""
-        return self.broken is None and connectivity.wanted(self.state)

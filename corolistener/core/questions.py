@@ -3,6 +3,8 @@
 from collections import Counter
 from collections.abc import Mapping
 
+from corolistener.core.broken import Broken
+from corolistener.core.membership import connectivity
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -24,6 +26,7 @@ class Questions:
     """The reading side of `Core`. Outside the core, only the engine and the simulator use `state` (tests/test_rooms.py)."""
 
     state: State
+    broken: Broken | None
 
     @property
     def me(self) -> NodeId:
@@ -49,6 +52,11 @@ class Questions:
     def holds_nothing(self) -> bool:
         """Whether it is certain that this node has released all duties of a master."""
         return self.state.duties.nothing_held
+
+    @property
+    def surveys_links(self) -> bool:
+        """Whether this node needs to know which nodes hear each other (`LinksSurveyed`)."""
+        return self.broken is None and connectivity.wanted(self.state)
 
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""

@@ -12,7 +12,7 @@ from corolistener.coroconf.validate_totem import crypto
 MISS_COUNT, AT_ONCE = "totem.miss_count_const", "1"
 """MISS_COUNT names the setting for how many token rotations corosync waits before it requests a missing message. AT_ONCE is the
 value that this setting needs during a key change."""
-ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, or the new key or cipher could have split the ring; the next change may undo that"
+ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, so that the new key or cipher does not split the ring; you may set it back"
 
 
 def changes_crypto(before: Document, after: Document) -> bool:

@@ -200,9 +200,7 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 
 async def _survey(node: Node) -> None:
     """Report which nodes have links to each other, while the core needs this data."""
-    await Survey(
-        node.config.me, lambda: node.pump.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe
-    ).watch()
+    await Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe).watch()
 
 
 async def _remind(node: Node) -> None:

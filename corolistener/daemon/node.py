@@ -376,13 +376,13 @@ class Node:
 
     def status(self) -> Status:
         """Return the core's status, including any recent rollback of corosync.conf saved by an earlier daemon process."""
-        status, last = self.pump.core.status(now()), self.config_file.undone
+        status, last = self.core.status(now()), self.config_file.undone
         if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
             return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
         return status
 
     def objection(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        return self.pump.core.objection(name, now(), uuid, sharing)
+        return self.core.objection(name, now(), uuid, sharing)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
         """Write the journal to a file in the state directory. Passwords are included only if `secrets` is True.

@@ -160,3 +160,11 @@ def test_what_the_cluster_itself_needs_is_not_refused_for_that() -> None:
     _our_own(s)
     wanted = adding(1, 1, 1, 1)
     assert change_requests.prepared(s, T, wanted) is wanted
+
+
+def test_a_file_may_change_one_vote_but_not_two() -> None:
+    s = rewriting()
+    _proven(s)
+    assert change_requests.prepared(s, T, adding(2, 1, 1)).result is Result.DONE
+    for votes in ((3, 1, 1), (2, 1, 0)):
+        assert "changes 2 votes at once" in change_requests.prepared(s, T, adding(*votes)).why

@@ -135,7 +135,7 @@ class Duties:
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
 
     def adopt(self, found: Found, out: Out) -> None:
-        """Adopt the duties that a previous daemon process of this boot left held. Keep them until it is clear who is master.
+        """Adopt the duties that the previous daemon process of this boot did not release. Keep them until the election ends.
 
         The service lock is taken after the database and before the service. So a held lock implies that the database was taken.
         If the lock is held but the service is not running, the service may be starting, and its state counts as unknown.

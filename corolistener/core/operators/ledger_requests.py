@@ -7,7 +7,7 @@ gets the answer when the ledger change is committed.
 from collections.abc import Iterable
 from typing import assert_never
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import agents, proofs
 from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import presence
@@ -68,16 +68,25 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
         committed = _applied(s, each.event) and replication.committed(s) >= s.replica.version.index
         if committed or now >= each.until:
             s.requests.uncommitted.remove(each)
-            fields = (("wait_ms", str(each.delay_ms)),) if each.delay_ms else ()
-            s.out.do(Answer(each.event.request, True, "ok", fields if committed else (*fields, ("pending", "True"))))
+            s.out.do(_answer(each, committed))
     return [each.until for each in s.requests.uncommitted]
+
+
+def abandoned(s: OperatorsScope) -> list[Answer]:
+    """Return the answers to all waiting requests when this core breaks. The other members may still carry the requests out."""
+    return [_answer(each, committed=False) for each in s.requests.uncommitted]
+
+
+def _answer(request: Uncommitted, committed: bool) -> Answer:
+    fields = (("wait_ms", str(request.delay_ms)),) if request.delay_ms else ()
+    return Answer(request.event.request, True, "ok", fields if committed else (*fields, ("pending", "True")))
 
 
 def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
-            return node not in proofs.owed(s) or s.replica.ledger.proven(node) is not None
+            return node not in {*proofs.owed(s), *agents.resisting(s)} or s.replica.ledger.proven(node) is not None
         case AlarmAsked(calm=calm):
             return calm == (s.replica.ledger.panic is None)
         case LedgerAsked():

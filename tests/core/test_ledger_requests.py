@@ -1,0 +1,29 @@
+"""When `panic` and `fence --confirm` are answered."""
+
+from dataclasses import replace
+
+from test_invariants import acting
+
+from corolistener.core.model.rows import Known, Rows
+from corolistener.core.operators import ledger_requests
+from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked
+from corolistener.ids import Instant, NodeId
+
+NOW, LOST = Instant(1000), NodeId(9)
+
+
+def test_a_confirmation_waits_for_its_proof_if_an_agent_failed_on_a_node_without_vms() -> None:
+    s = acting().state
+    s.group.joined, s.replica.committed = True, s.replica.version.index
+    s.replica.ledger.take(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
+    s.group.peers[s.me] = replace(s.group.peers[s.me], unfenced=((LOST, "no route"),))
+    ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
+    assert ledger_requests.answer(s, NOW) == [NOW + ledger_requests.WAIT_MS]
+
+
+def test_a_core_that_breaks_answers_after_it_has_released_everything() -> None:
+    core = acting()
+    core.state.group.joined = True
+    ledger_requests.asked(core.state, AlarmAsked(1, False, "smoke", "now"), NOW)
+    assert core.surrender()[-1] == Answer(1, True, "ok", (("pending", "True"),))
