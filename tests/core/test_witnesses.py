@@ -174,3 +174,13 @@ def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_
     s.group.peers[N3] = replace(s.group.peers[N3], owned=False)
     del s.group.peers[NodeId(5)]
     assert "(1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
+
+
+@pytest.mark.parametrize(
+    ("view", "seq", "nodes"),
+    [((N1, N2), RING.seq, set()), ((), RING.seq, {N1}), ((N1, N2), RING.seq - 4, {N1})],
+    ids=["overtaken", "restarted", "reverted with its memory"],
+)
+def test_a_hello_that_a_heartbeat_overtook_is_no_rollback(view: tuple[NodeId, ...], seq: int, nodes: set[NodeId]) -> None:
+    newer = replace(NEW, seq=seq)
+    assert set(doubted({N1: replace(hello(OLD), view=view), N2: hello(newer, (newer, N1))})) == nodes

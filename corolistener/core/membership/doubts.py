@@ -22,9 +22,19 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
             if version <= least or witness in aliens:
                 continue
             for node in nodes:
-                if node in hellos and node not in found and NOTHING < hellos[node].ledger < version:
+                if node in hellos and node not in found and _went_back(hellos[node], witness, version):
                     found[node] = f"it has version {hellos[node].ledger}, and node {witness} remembers its version {version}"
     return found
+
+
+def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
+    """Return True if the sender of `hello` has lost the version that `witness` remembers of it.
+
+    A heartbeat can overtake a Hello. So a process that already shares a view with the witness may have announced a version of
+    this ring that is newer than the one in its Hello.
+    """
+    overtaken = witness in hello.view and remembered.seq >= hello.ring.seq
+    return NOTHING < hello.ledger < remembered and not overtaken
 
 
 def strangers(owners: Mapping[NodeId, str], owned: bool) -> dict[NodeId, str]:
