@@ -12,16 +12,30 @@ from dataclasses import dataclass, field, replace
 
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import VmState
-from corolistener.core.protocol.actions import Action, DropAddress, FeedWatchdog, KillService, ReleaseLock, StopVm, SuspendVm
+from corolistener.core.protocol.actions import (
+    Action,
+    Answer,
+    DropAddress,
+    FeedWatchdog,
+    KillService,
+    ReleaseLock,
+    StopVm,
+    SuspendVm,
+)
 from corolistener.core.protocol.events import (
     AddressAppeared,
+    AlarmAsked,
+    ChangeAsked,
+    ConfirmAsked,
     Event,
     Finished,
     GroupChanged,
     HypervisorLost,
     InstanceChanged,
+    LedgerAsked,
     Listed,
     ObservedInstance,
+    OrderAsked,
     Outcome,
     Result,
     WatchdogArmed,
@@ -31,6 +45,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 Release = DropAddress | ReleaseLock | KillService
+EXPLANATION = "this daemon has stopped deciding because of an internal error"
 RELEASE_AGAIN_MS = 2000
 
 
@@ -87,7 +102,7 @@ class Broken:
     deadline: Instant | None = None
 
     def step(self, event: Event, now: Instant) -> list[Action]:
-        """Handle events about instances, watchdog and group; return the next actions."""
+        """Handle events about instances, watchdog and group, and refuse requests of operators; return the next actions."""
         match event:
             case Listed(observed):
                 self._listed(observed)
@@ -105,6 +120,8 @@ class Broken:
                 self.others = members
             case AddressAppeared():
                 self._drop_again(now)
+            case ChangeAsked() | OrderAsked() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+                self.out.do(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
             case _:
                 pass
         return self.proceed(now)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core import delivery, outcomes, passes, reactions, steps
-from corolistener.core.broken import Broken, Held, Release
+from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, mastership, service_limits
@@ -236,6 +236,8 @@ class Core(Questions):
         releases.append(KillService(s.out.ticket(), Reason.BROKEN))
         for action in releases:
             s.out.do(action)
+        for requests in (s.requests.asked, s.changes.requests):
+            requests.abandon("broken", EXPLANATION, s.out)
         timing = s.config.timing
         self.broken = Broken(
             out=s.out,
