@@ -57,7 +57,7 @@ class Claim:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
             self._descriptor = os.open(self._path, flags, 0o600)
-            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         content = msgspec.json.encode(asdict(held))
         os.pwrite(self._descriptor, content, 0)
         os.ftruncate(self._descriptor, len(content))

@@ -56,7 +56,7 @@ class Programs(Protocol):
 class Service:
     """Runs the hooks of the service, one at a time.
 
-    For example, a stop begins only after the hook of a cancelled start has exited. Only `kill` does not wait for other hooks.
+    For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait.
 
     - `mark`: a value in the environment that identifies the hooks and all processes that they start.
     - `database`: the facts for the hook that controls the service's PostgreSQL server, including the path of that hook
@@ -197,7 +197,7 @@ class Service:
         """Run the hook's `status`. Returns True for exit code 0 and False for 3, as in LSB. Otherwise raises EffectError."""
         try:
             async with asyncio.timeout(within_s):
-                code, last = await self._run("status", hook, "status", facts, self._mark)
+                code, last = await self._hooked("status", hook, "status", facts, self._mark)
         except TimeoutError:
             raise EffectError("status", f"{hook} status: no answer for {within_s:.0f} s") from None
         if code not in (RUNNING, NOT_RUNNING):
@@ -207,17 +207,11 @@ class Service:
     async def _outcome(
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str] | None = None
     ) -> Outcome:
-        code, last = await self._run(action, program, verb, more, self._mark if mark is None else mark)
+        async with self._turn:
+            code, last = await self._hooked(action, program, verb, more, self._mark if mark is None else mark)
         if code == 0:
             return Outcome(Result.DONE)
         return Outcome(Result.LATER if code == TRY_LATER else Result.FAILED, _ended(program, verb, code, last))
-
-    async def _run(
-        self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]
-    ) -> tuple[int, str]:
-        """Run a hook as `_hooked` does, but one at a time."""
-        async with self._turn:
-            return await self._hooked(action, program, verb, more, mark)
 
     async def _hooked(
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]

@@ -265,7 +265,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
     corosync_lane.hush(world, [])
     world.totem.mend()
     for node, machine in world.machines.items():
-        machine.disk.full = machine.reload_refused = False
+        machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()
         service_faults.restore(world, node)
         if world.estate is not None:

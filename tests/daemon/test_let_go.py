@@ -234,3 +234,14 @@ def test_without_any_the_error_is_what_it_was(here: Path) -> None:
 
 def test_the_bound_of_a_stop_is_written_down() -> None:
     assert Timing().orderly_ms < Timing().grace_ms
+
+
+def test_a_claim_that_could_not_lock_the_file_locks_it_at_the_next_write(here: Path) -> None:
+    first, second = Claim(str(here)), Claim(str(here))
+    first.write(held(here))
+    with pytest.raises(BlockingIOError):
+        second.write(held(here))
+    first.close()
+    second.write(held(here))
+    assert left(str(here)) is None, "otherwise `let-go` would take the duties from a running daemon"
+    second.close()

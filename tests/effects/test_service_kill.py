@@ -140,3 +140,22 @@ def test_what_another_daemon_on_this_machine_started_is_left_alone(tmp_path: Pat
 
 def test_this_process_is_not_among_what_belongs_to_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
     assert os.getpid() not in belongings.belonging("anything")
+
+
+def test_the_status_after_a_kill_does_not_wait_for_the_hook_of_the_database(tmp_path: Path) -> None:
+    service, database = effect(tmp_path, "case $1 in stop) exit 0;; status) exit 3;; *) exit 2;; esac"), tmp_path / "database"
+    database.write_text(f"#!/bin/sh\n[ $1 = kill ] && exit 0\necho $$ >{tmp_path}/pid\nexec sleep 60\n")
+    database.chmod(0o755)
+    service.configure(Programs(str(tmp_path / "hook")), {"database_hook": str(database)})
+
+    async def story() -> Outcome:
+        stopping = asyncio.create_task(service.perform(STOP))
+        await asyncio.to_thread(pid_of, tmp_path)
+        try:
+            return await service.perform(KILL)
+        finally:
+            stopping.cancel()
+            await asyncio.wait([stopping])
+            await service.close()
+
+    assert asyncio.run(story()).result is Result.DONE
