@@ -66,9 +66,6 @@ BACK, BACK_ANEW = replace(ROW, to=NodeId(0)), replace(ROW, to=NodeId(0), generat
         (has(), has(), set(), None, THERE_ANEW),
         (has(ended=(A.name,)), has(), set(), None, replace(BACK, on=False)),
         (has(ended=(A.name,)), has(instance(SUSPENDED)), set(), None, replace(THERE_ANEW, on=False)),
-        (has(instance(RUNNING)), has(instance(SUSPENDED)), set(), None, None),
-        (has(instance(RUNNING)), has(), set(), None, None),
-        (has(instance(RUNNING)), has(), {TARGET}, None, None),
         (has(instance(RUNNING, stuck="refused")), has(), set(), None, BACK),
         (has(instance(RUNNING, stuck="refused")), has(instance(SUSPENDED)), set(), None, None),
         (has(instance(SUSPENDED, stuck="it is suspended")), has(), set(), None, BACK_ANEW),
@@ -83,6 +80,15 @@ def test_a_live_move(source: Inventory, target: Inventory, lost: set[NodeId], so
     s = line(ASKED, source=source, target=target)
     assert outcome(s, lost) == soon
     assert outcome(s, lost, LATE) == late
+
+
+@pytest.mark.parametrize(("target", "lost"), [(has(instance(SUSPENDED)), set()), (has(), set()), (has(), {TARGET})])
+def test_a_migration_in_flight_goes_on_and_voids_the_wait_of_an_earlier_attempt(target: Inventory, lost: set[NodeId]) -> None:
+    assert outcome(line(ROW, source=has(instance(RUNNING)), target=target), lost, LATE) is None
+    s = line(ASKED, source=has(instance(RUNNING)), target=target)
+    s.planning.in_transit_since[A.name] = NOW
+    assert outcome(s, lost, LATE) == ROW
+    assert not s.planning.in_transit_since
 
 
 @pytest.mark.parametrize(

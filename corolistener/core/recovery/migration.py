@@ -44,6 +44,10 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     here = member_reports.report_of(s, row.vm.name, row.node)
     if member_reports.free(s, row, row.node, lost):
         return _left(s, row, lost, now)
+    if row.asked and here is not None and here.state is VmState.RUNNING and not here.stuck:
+        # The source tries again. Earlier answers of the target, and the time waited for them, do not count for this attempt.
+        s.planning.in_transit_since.pop(row.vm.name, None)
+        return replace(row, asked=False)
     if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
         return None
     # A migration in flight may still complete on the target node, whatever is proven about that node's daemon.
@@ -53,7 +57,8 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return again
     why = here.stuck or f"node {row.to} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
+    if row.to not in s.replica.ledger.maintenance:  # otherwise the next attempt has another target, and need not wait
+        s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
     # A suspended instance may have run on the target node meanwhile, so its memory may be outdated.
@@ -140,7 +145,7 @@ def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from a node that is being drained."""
     ledger = s.replica.ledger
     for node, maintenance in sorted(ledger.maintenance.items()):
-        if not maintenance.drained or node not in s.group.present or s.group.peers[node].disallowed:
+        if not maintenance.drained or node not in s.group.present or s.group.peers[node].disallowed or _back(s, maintenance):
             continue
         rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
         room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node)
@@ -153,6 +158,8 @@ def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 def busy(s: RecoveryScope, row: Placed) -> str:
     """Return why a VM must wait before it moves, '' if it need not. The reason is always temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
+    if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
+        return "its hypervisor has not reported its state yet"  # `move` would shut it down, although it may be running
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
 
 

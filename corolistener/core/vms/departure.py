@@ -45,13 +45,19 @@ def proceed(s: VmsScope, now: Instant) -> None:
 
 def must_empty(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has or expects VMs, and may still move them off or shut them down before it leaves."""
-    ours = [
-        instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)
-    ]  # foreign and rogue instances are neither moved nor shut down
-    some = any(instance.state is not None or instance.doubt or instance.risky for instance in ours) or member_reports.incoming(
-        s, s.me
-    )
+    # Foreign and rogue instances are neither moved nor shut down.
+    ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
+    moving = member_reports.incoming(s, s.me) or _handing_over(s)
+    some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
     return some and s.config.care.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
+
+
+def _handing_over(s: VmsScope) -> bool:
+    """Return True until the ledger records the end of each live migration from this node to a member.
+
+    If the source left earlier, the master would take a late report of the target for a failed migration, and reboot the VM.
+    """
+    return any(row.to in s.group.present and row.live and not row.frozen for row in s.replica.ledger.on(s.me))
 
 
 def empty(s: VmsScope, now: Instant) -> bool:
@@ -75,10 +81,10 @@ def told_at_rest(s: VmsScope) -> bool:
 
 
 def needed(s: VmsScope, now: Instant) -> bool:
-    """Return True if other leaving nodes still have VMs and would lose quorum without this node.
+    """Return True if other leaving nodes still have VMs and the nodes that are not leaving have no quorum.
 
-    Without quorum, those nodes would suspend their guests in the middle of the guests' shutdown. Leaving nodes without VMs
-    leave in the order of their ids, so that they do not all leave at once. This node stays for at most `STAY_MS`, which is
+    Without quorum, those nodes would suspend their guests in the middle of the guests' shutdown. This node does not count on
+    the vote of another leaving node, which may have decided to go at the same moment. It stays for at most `STAY_MS`, which is
     enough for the other nodes to shut down their VMs.
     """
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
@@ -86,8 +92,7 @@ def needed(s: VmsScope, now: Instant) -> bool:
     maintenance, peers = s.replica.ledger.maintenance, s.group.peers
     leaving = [node for node in s.group.present if node in maintenance and maintenance[node].incarnation and node != s.me]
     busy = [node for node in leaving if peers[node].inventory.instances]
-    before = {node for node in leaving if node not in busy and node < s.me}
-    rest = [node for node in s.group.present if node != s.me and node not in before]
+    rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
     s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
     return stays

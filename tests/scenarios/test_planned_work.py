@@ -1,0 +1,77 @@
+"""Planned work in which nothing fails: no guest loses its memory, whatever the timing (safety.md, rule 20).
+
+The checkers of random runs cannot require this, because after a fault a reboot of the guest is often correct.
+"""
+
+from functools import partial
+from random import Random
+
+import pytest
+
+from corolistener.core.protocol.actions import ShutDownVm, StartVm, SuspendVm
+from corolistener.core.vms import departure
+from corolistener.sim import hypervisor, vm_times
+from corolistener.sim.script import Teller
+
+SEEDS = (1, 4, 7, 9, 14, 21)
+"""These found a reboot after a migration (4, 7, 9), a needless back-off (1, 14) and a false `ledger-went-back` (21)."""
+
+
+@pytest.fixture(autouse=True)
+def busy_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make libvirt's events late, and let guests end at nearly the same time."""
+    monkeypatch.setattr(hypervisor, "NEWS_MS", (1, 1, 600))
+    monkeypatch.setattr(vm_times, "GUEST_ENDS_MS", (300, 300, 600))
+
+
+def cluster(seed: int, nodes: int) -> Teller:
+    """Return a settled cluster in which node nK runs the VM vK."""
+    teller, created = Teller(), [f"vm create v{node} on n{node}" for node in range(1, nodes + 1)]
+    teller.play([f"nodes {nodes} seed={seed}", "vms", "boot", "settle", *created, "settle", "advance 5s"])
+    return teller
+
+
+def shut_down(seed: int, nodes: int, leaving: int) -> list[object]:
+    """Shut down `leaving` of `nodes` hosts that have one VM each. Return all actions from then on."""
+    teller, dice = cluster(seed, nodes), Random(seed)
+    world, hosts = teller.w, dice.sample(sorted(teller.w.machines), leaving)
+    for node in hosts:
+        world.heap.after(dice.randrange(100), partial(world.ask_to_leave, node))
+    world.pass_time(25_000)
+    assert not world.daemons.keys() & hosts, "they have left"
+    return [what for _, _, what in world.told[teller.heard :]]
+
+
+@pytest.mark.parametrize(("nodes", "leaving"), [(3, 1), (5, 2)])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_vms_of_a_minority_keep_running(seed: int, nodes: int, leaving: int) -> None:
+    assert not [each for each in shut_down(seed, nodes, leaving) if isinstance(each, StartVm | SuspendVm | ShutDownVm)]
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_all_guests_shut_down_if_all_hosts_do(seed: int, nodes: int) -> None:
+    actions = shut_down(seed, nodes, nodes)
+    assert not [each for each in actions if isinstance(each, StartVm | SuspendVm)]
+    assert len({each.name for each in actions if isinstance(each, ShutDownVm)}) == nodes
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["fault daemon-restarted n2 1 3000", "advance 100ms", "order n1 excuse n2 drain"],
+        ["hypervisor n2 stop", "advance 1s", "order n1 excuse n2 drain", "advance 1s", "hypervisor n2 start"],
+        ["order n1 excuse n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"],
+    ],
+    ids=["daemon just restarted", "libvirtd restarts", "daemon restarts meanwhile"],
+)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: list[str]) -> None:
+    lines = cluster(seed, 3).play([*commands, "advance 20s"])
+    assert not [line for line in lines if "StartVm" in line or "ShutDownVm" in line]
+    assert [line for line in lines if "vm-moved vm=v2" in line]
+
+
+def test_sabotage_the_source_leaves_before_the_move_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(departure, "_handing_over", lambda s: False)
+    assert any(isinstance(each, StartVm) for seed in SEEDS for each in shut_down(seed, 3, 1))
