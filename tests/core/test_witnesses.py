@@ -178,8 +178,8 @@ def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_
 
 @pytest.mark.parametrize(
     ("view", "seq", "nodes"),
-    [((N1, N2), RING.seq, set()), ((), RING.seq, {N1}), ((N1, N2), RING.seq - 4, {N1})],
-    ids=["overtaken", "restarted", "reverted with its memory"],
+    [((N1, N2), RING.seq, set()), ((), RING.seq, {N1}), ((N1, N2), RING.seq - 4, {N1}), ((N1, N2), 400, {N1})],
+    ids=["overtaken", "restarted", "reverted with its memory", "reverted, and ring numbers have restarted"],
 )
 def test_a_hello_that_a_heartbeat_overtook_is_no_rollback(view: tuple[NodeId, ...], seq: int, nodes: set[NodeId]) -> None:
     newer = replace(NEW, seq=seq)

@@ -72,6 +72,11 @@ def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: 
     assert [line for line in lines if "vm-moved vm=v2" in line]
 
 
+def test_a_drain_says_that_it_waits_for_libvirtd() -> None:
+    lines = cluster(1, 3).play(["hypervisor n2 stop", "advance 1s", "order n1 excuse n2 drain", "advance 5s"])
+    assert lines.count("n1 vm-not-moved vm=v2 why=its hypervisor has not reported its state yet") == 1
+
+
 def test_sabotage_the_source_leaves_before_the_move_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(departure, "_handing_over", lambda s: False)
+    monkeypatch.setattr(departure, "_handing_over", lambda s, now: False)
     assert any(isinstance(each, StartVm) for seed in SEEDS for each in shut_down(seed, 3, 1))

@@ -33,7 +33,7 @@ def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
     A heartbeat can overtake a Hello. So a process that already shares a view with the witness may have announced a version of
     this ring that is newer than the one in its Hello.
     """
-    overtaken = witness in hello.view and remembered.seq >= hello.ring.seq
+    overtaken = witness in hello.view and remembered.seq == hello.ring.seq
     return NOTHING < hello.ledger < remembered and not overtaken
 
 

@@ -149,14 +149,21 @@ def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
             continue
         rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
         room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node)
-        waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and not busy(s, row)]
+        waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row)]
         if room > 0 and waiting and (found := _off(s, waiting, room, now)):
             return found
     return {}
 
 
+def _ready(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether a drain can move the VM now. If not, log why."""
+    if why := busy(s, row):
+        s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
+    return not why
+
+
 def busy(s: RecoveryScope, row: Placed) -> str:
-    """Return why a VM must wait before it moves, '' if it need not. The reason is always temporary."""
+    """Return why a VM must wait before it moves, '' if it need not. The reason usually ends by itself."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # `move` would shut it down, although it may be running

@@ -47,16 +47,18 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has or expects VMs, and may still move them off or shut them down before it leaves."""
     # Foreign and rogue instances are neither moved nor shut down.
     ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
-    moving = member_reports.incoming(s, s.me) or _handing_over(s)
+    moving = member_reports.incoming(s, s.me) or _handing_over(s, now)
     some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
     return some and s.config.care.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
 
 
-def _handing_over(s: VmsScope) -> bool:
-    """Return True until the ledger records the end of each live migration from this node to a member.
+def _handing_over(s: VmsScope, now: Instant) -> bool:
+    """Return True until the ledger records the end of each live migration from this node to a member, or a timeout.
 
     If the source left earlier, the master would take a late report of the target for a failed migration, and reboot the VM.
     """
+    if s.departure.emptying is not None and now >= s.departure.emptying + EMPTYING_MS:
+        return False
     return any(row.to in s.group.present and row.live and not row.frozen for row in s.replica.ledger.on(s.me))
 
 
