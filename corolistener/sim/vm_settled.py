@@ -79,6 +79,14 @@ def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -
     return known and began is not None and began[0] == node
 
 
+def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
+    """Return whether the node has another VM of this name that is paused, but not by a daemon. Rule 9 forbids touching it."""
+    assert world.estate is not None
+    assert world.checker.vms is not None
+    instance = world.estate.nodes[node].hypervisor.instances[row.vm.name]
+    return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.checker.vms.halted)
+
+
 def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
     estate = world.estate
     assert estate is not None
@@ -110,7 +118,7 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
         return f"{name} is placed on node {row.node}, which is not here, and fits on node {taker}"
     if row.node not in states:
         return None
-    stale = sorted(node for node in instances if node != row.node and node in states)
+    stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
         return f"{name} has stale copies on {stale}"
     if not running and _rests(world, name, row):

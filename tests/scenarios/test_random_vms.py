@@ -7,7 +7,7 @@ from corolistener.sim.seeds import draw, play
 
 from .runs import passes
 
-ALWAYS = range(15)
+ALWAYS = (*range(15), 500008)
 LARGE = range(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 FRESH = 10
