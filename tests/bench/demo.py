@@ -27,8 +27,8 @@ from bench.sight import Sight
 from bench.timeline import Moment
 
 LIMIT_S = 90.0
-LATE_S = 0.3
-"""A moment is printed when it is this old (s), because an earlier moment may be reported later."""
+LATE_S = 0.3 if sys.stdout.isatty() else 3.0
+"""A moment is printed when it is this old (s), because an earlier moment may be reported later. Only a terminal needs haste."""
 SHORT_TOKEN_MS = 300
 VMS = ("web", "db", "mail", "dns", "shop", "wiki")
 
@@ -115,12 +115,12 @@ def downtimes(cluster: Cluster, witness: VmWitness, lost: dict[str, Node]) -> No
 
 
 class Story:
-    """The takeover after the loss of `victim`: the moments known so far, and how many of them are printed."""
+    """The takeover after the loss of `victim`: the moments known so far, and which of them are printed."""
 
     def __init__(self, cluster: Cluster, victim: Node, sight: Sight, began: int, vms: Collection[str]) -> None:
         self.cluster, self.victim, self.sight, self.began, self.vms = cluster, victim, sight, began, vms
         self.survivors = cluster.others(victim)
-        self.printed = 0
+        self.printed = set[tuple[str, str]]()
         self.explained = False
         self.quorum: int | None = None
 
@@ -143,9 +143,10 @@ class Story:
             if self.quorum is None:
                 return
         old = [moment for moment in known if moment.wall < time.time_ns() - LATE_S * 1e9]
-        for text in timeline.rows(old[self.printed :], self.began, self.quorum):
+        new = [moment for moment in old if (moment.node, moment.what) not in self.printed]
+        for text in timeline.rows(new, self.began, self.quorum):
             print(text, flush=True)
-        self.printed = max(self.printed, len(old))
+        self.printed |= {(moment.node, moment.what) for moment in new}
         if not self.explained and any(moment.by == "bridge" for moment in old):
             self.explained = True
             self.explain()
@@ -163,7 +164,7 @@ class Story:
         known = self.moments()
         done = {moment.node for moment in known if moment.what.endswith(timeline.RELOADED)}
         run = {moment.what for moment in known} >= {f"VM {name} {timeline.RUNS}" for name in self.vms}
-        return len(done) == len(self.survivors) and run and self.printed >= len(known)
+        return len(done) == len(self.survivors) and run and len(self.printed) >= len(known)
 
 
 def takeover(cluster: Cluster, master: Node, homes: dict[str, Node]) -> None:

@@ -21,7 +21,7 @@ def test_an_heir_that_cannot_write_is_passed_over(make_cluster: MakeCluster, dir
     settled(cluster, n4)
     n2.run(["sh", "-ec", READ_ONLY.format(directory)])
     wait_for(lambda: obstacles(n4, n2) == ["cannot-serve"], "n2 is not eligible")
-    assert directory in noted(n8, "unable", node=2)[-1]
+    assert directory in wait_for(lambda: noted(n8, "unable", node=2), "n8 is told why")[-1]
     assert nothing(n2)
     n4.power_off()
     master_is(cluster, n8, [n2, n8])

@@ -75,6 +75,7 @@ def test_a_disk_of_another_cluster_is_no_witness(make_cluster: MakeCluster) -> N
     settled(cluster, n4)
     n2.cli("panic", "--reason", "of the old cluster")
     wait_for(lambda: (status(n8)["panic"] or {}).get("reason") == "of the old cluster", "n8 has it on its disk")
+    wait_for(lambda: (ledger := status(n8)["ledger"])["stored"] == ledger["version"], "the write has ended")
     old = ledger_version(n8)
     for node in cluster.nodes:
         node.power_off()
@@ -94,4 +95,4 @@ def test_a_disk_of_another_cluster_is_no_witness(make_cluster: MakeCluster) -> N
     wait_for(lambda: len({ledger_version(node) for node in cluster.nodes}) == 1, "n8 has taken the ledger of the others")
     settled(cluster, n4)
     assert [status(node)["panic"] for node in cluster.nodes] == [None] * 3
-    assert n8.path(f"{STATE}/ledger.sqlite.other-cluster-1").exists(), "a copy of the old one stays beside"
+    wait_for(n8.path(f"{STATE}/ledger.sqlite.other-cluster-1").exists, "a copy of the old one stays beside")

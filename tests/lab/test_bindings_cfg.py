@@ -148,7 +148,7 @@ def test_log_files_are_opened_again(make_cluster, probe):
 
     cluster = make_cluster(nodes=1, conf=with_file)
     log = cluster.node(1).path("/var/log/corosync.log")
-    assert "Members[1]: 1" in log.read_text()
+    wait_for(lambda: "Members[1]: 1" in log.read_text(), "corosync has written its log")
     log.rename(log.with_suffix(".1"))
     probe(cluster.node(1)).open(Cfg).reopen_log_files()
     wait_for(log.exists, "the log is there again")

@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
@@ -148,12 +149,16 @@ def test_status(seed: Cluster) -> None:
 
 def check(node: Node) -> tuple[int, list[str]]:
     """Return exit status, and the warnings and errors. Check that the JSON output has the same lines."""
-    done = node.cli("check", check=False)
-    assert done.stderr == ""
+
+    def agreed() -> list[CompletedProcess[str]]:
+        """A run leaves out a line if the other nodes answer late, so two runs may differ."""
+        text, rows = node.cli("check", check=False), json.loads(node.cli("check", "--json", check=False).stdout)
+        assert text.stderr == ""
+        return [text] if [row["level"] for row in rows] == [line.split()[0] for line in text.stdout.splitlines()] else []
+
+    [done] = wait_for(agreed, "text and JSON have the same lines")
     lines = done.stdout.splitlines()
     assert all(line.split()[0] in ("ok", "note", "warning", "error") for line in lines)
-    found = json.loads(node.cli("check", "--json", check=False).stdout)
-    assert [row["level"] for row in found] == [line.split()[0] for line in lines]
     assert done.returncode == int(any(line.startswith("error") for line in lines))
     return done.returncode, [line for line in lines if not line.startswith(("ok", "note"))]
 

@@ -218,14 +218,14 @@ def test_a_member_that_cannot_store(make_cluster: MakeCluster, harm: str, heal: 
         assert conf_bytes(each) == stamped(pushed.encode(), 2)
         wait_for(lambda each=each: has(each, node=8), f"{each.name} is told why")  # type: ignore[misc]
         wait_for(lambda each=each: obstacles(each, n8) == ["config-differs"], f"{each.name} knows it")  # type: ignore[misc]
-    assert has(n8)
+    wait_for(lambda: has(n8), "n8 has logged why")
     assert everything(n4)
     assert "its corosync.conf is not the one in force" in n2.cli("status").stdout
 
     shell(n8, heal)
     wait_for(lambda: not any(obstacles(each, n8) for each in cluster.nodes), "n8 catches up by itself", limit=120)
     assert shell(n8, f"cat {CONF}").encode() == stamped(pushed.encode(), 2)
-    stored = noted(n8, "config-stored", version=2)
+    stored = wait_for(lambda: noted(n8, "config-stored", version=2), "n8 has logged it")
     assert len(stored) == 1
     wait_for(lambda: runtime_versions(n4) == {2: 2, 4: 2, 8: 2}, "and its corosync runs it")
     assert service_changes(cluster) == [("start", 4)]
@@ -387,7 +387,7 @@ def test_quorum_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     n8.power_off()
     wait_for(lambda: n4.config_version() == 3, "n4 takes the change back")
     assert conf_bytes(n4) == stamped(before, 3)
-    assert nothing(n4)
+    wait_for(lambda: nothing(n4), "n4 has let go")
     n8.power_on(start=True)
     settled(cluster, n4, [n4, n8])
     n2.power_on(start=True)
@@ -423,7 +423,13 @@ def test_a_change_that_costs_quorum_by_itself(make_cluster: MakeCluster) -> None
     assert done.returncode == 0 or "quorum was lost" in done.stderr
     wait_for(lambda: all(noted(each, "config-rollback", version=2, to=1) for each in cluster.nodes), "each takes it back")
     wait_for(lambda: all(b"expected_votes: 3" in conf_bytes(each) for each in cluster.nodes), "and has it no more")
-    master = wait_for(lambda: next((each for each in cluster.nodes if everything(each)), None), "somebody is master")
+
+    def lasts(node: Node) -> bool:
+        seen = status(node)
+        repaired = seen.get("phase") == "settled" and seen["config"]["version"] >= 3
+        return repaired and all(each["eligible"] for each in seen["nodes"]) and everything(node)
+
+    master = wait_for(lambda: next(filter(lasts, cluster.nodes), None), "somebody is master, and all are admitted")
     settled(cluster, master)  # type: ignore[arg-type]
     version = n4.config_version()
     assert version >= 3
@@ -546,7 +552,8 @@ def test_corosync_itself_has_the_last_word(make_cluster: MakeCluster) -> None:
     assert "exiting normally" not in n8.output("corosync")
 
     n8.corosync_conf = n4.path("/tmp/new.conf").read_text()
-    assert "corosync would not start with it: Could not open /etc/corosync/new.key" in n8.cli("check", check=False).stdout
+    why = "corosync would not start with it: Could not open /etc/corosync/new.key"
+    wait_for(lambda: why in n8.cli("check", check=False).stdout, "`check` finds it")
 
 
 # -- permissions

@@ -19,6 +19,7 @@ def cluster(make_cluster: MakeCluster) -> Iterator[Cluster]:
     made = make_cluster(corosync=False)
     postgres.replicated(made, made.nodes[0])
     sql(made.nodes[0], "create table rows (n int)")
+    wait_for(lambda: all(count(node) == "0" for node in made.nodes), "every server has the table")
     return made
 
 

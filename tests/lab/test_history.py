@@ -61,6 +61,7 @@ def test_everything_that_is_logged_is_an_event(make_cluster: MakeCluster) -> Non
     wait_for(lambda: node.exits("daemon"), "it has ended")
     node.start_daemon()
     settled(cluster, node)
+    wait_for(lambda: sorted(stored(node)) == sorted(logged(node)), "the next daemon has opened the store")
     node.stop_daemon()
     assert sorted(stored(node)) == sorted(logged(node)), "without a daemon, and with its last line"
     assert events(node)[-1]["code"] == "stopped"

@@ -150,6 +150,8 @@ def test_the_hook_knows_a_vm_by_its_uuid_and_its_disk() -> None:
         n1, _, n3 = made.cluster.nodes
         made.install_hooks()
         made.start("web", n3)
+        managed = n1.path("/var/lib/corolistener/managed")
+        wait_for(lambda: "web.img" in managed.read_text(), "n1 has read the VM's disks from its definition")
         again = domain_xml("again", image="/var/lib/shared/web.img", unlocked=UNLOCKED).replace(
             uuid_of("again"), uuid_of("web")
         )
@@ -179,6 +181,6 @@ def test_a_hook_that_libvirt_does_not_call_is_noticed() -> None:
         n2.path("/etc/libvirt/hooks/qemu.d/corolistener").unlink()
         n1.cli("vm", "relocate", "web", "--to", "n2", timeout=300)
         made.runs_on("web", n2)
-        assert noted(n2, "hook-silent", vm="web")
+        wait_for(lambda: noted(n2, "hook-silent", vm="web"), "n2 says that the hook was not called")
         assert "libvirt does not call the hook" in n2.cli("check", check=False).stdout
         assert not noted(n1, "hook-silent")

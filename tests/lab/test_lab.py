@@ -202,7 +202,7 @@ def test_unrest(make_cluster):
     two.send("corosync", signal.SIGSTOP)
     wait_for(lambda: (seen := one.membership()) and seen.members == {1}, "node 1 is alone")
     two.send("corosync", signal.SIGCONT)
-    assert any("left: 2" in line for line in cluster.unrest())
+    wait_for(lambda: any("left: 2" in line for line in cluster.unrest()), "corosync has logged the loss")
     cluster.wait_quorate([one, two])
 
 

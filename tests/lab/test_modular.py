@@ -29,4 +29,4 @@ def test_the_socket_of_virtqemud_is_found() -> None:
         wait_for(lambda: status(n1).get("ledger", {}).get("stable"), "and acts")
         made.runs_on("web", n1)
         assert made.witness.starts("web") == starts
-        assert "qemu:///system answers" in n1.cli("check", check=False).stdout
+        wait_for(lambda: "qemu:///system answers" in n1.cli("check", check=False).stdout, "`check` finds the socket, too")

@@ -79,6 +79,7 @@ def test_its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it() -> No
         ripe(made)
         n3.hypervisor.virsh("suspend", "web")
         wait_for(lambda: "by its user" in shown(n1, "web"), "everybody knows whose will it is")
+        wait_for(lambda: 'suspended="user"' in n3.hypervisor.virsh("dumpxml", "web"), "the label tells the next process")
         n3.kill_daemon()
         wait_for(lambda: len(noted(n3, "hypervisor-connected")) >= 2, "the next process has seen it")
         wait_for(lambda: "by its user" in shown(n1, "web"), "and knows whose will it is")
@@ -117,8 +118,8 @@ def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:
         before = known_as(n1, "web")
         n3.hypervisor.virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata")
         wait_for(lambda: known_as(n1, "web") != before, "another definition")
-        texts = n1.path("/var/lib/corolistener/definitions/vm-web").glob("*.xml")
-        assert any("web.top" in text.read_text() for text in texts)
+        shelf = n1.path("/var/lib/corolistener/definitions/vm-web")
+        wait_for(lambda: any("web.top" in text.read_text() for text in shelf.glob("*.xml")), "its text is on n1's disk")
         n3.hypervisor.virsh("suspend", "web")  # QEMU 7.2 sometimes aborts if the guest writes during the pivot
         n3.hypervisor.virsh("blockcommit", "web", "hda", "--active", "--pivot", "--wait")
         wait_for(lambda: known_as(n1, "web") == before, "the file below is the top again")

@@ -3,7 +3,7 @@
 import pytest
 
 from lab.node import Node
-from lab.stories import noted
+from lab.stories import PATIENT, noted
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -40,15 +40,15 @@ def test_a_vm_whose_definition_is_lost_goes_on_and_is_defined_again() -> None:
 
 
 def test_a_vm_that_libvirt_does_not_know_any_more_is_not_started_beside_itself() -> None:
-    with vms() as made:
+    with vms(fencing=PATIENT) as made:
         n3 = made.node(3)
         made.start("web", n3)
         old = n3.hypervisor.processes()["web"]
         restart_without(n3, "/run/libvirt/qemu/web.xml", "/etc/libvirt/qemu/web.xml")
         wait_for(lambda: n3.hypervisor.processes().get("web") not in (old, None), "it was started anew")
         made.runs_on("web", n3)
-        assert noted(n3, "vm-process-ended", vm="web")
-        assert n3.hypervisor.states()["web"] == "running"
+        wait_for(lambda: noted(n3, "vm-process-ended", vm="web"), "the end of the old process is logged")
+        wait_for(lambda: n3.hypervisor.states().get("web") == "running", "libvirt knows that it runs")
 
         # The daemon restarts too, so only the ledger knows the VM.
         old = n3.hypervisor.processes()["web"]

@@ -73,7 +73,7 @@ def test_the_masters_link_is_cut(make_cluster: MakeCluster) -> None:
     wait_for(lambda: nothing(n4), "the cut node holds nothing")
     wait_for(lambda: noted(n4, "address-dropped") and noted(n4, "service-stopped"), "and says so")
     assert noted(n4, "quorum-lost")[-1].split()[0] <= noted(n4, "address-dropped")[-1].split()[0]
-    assert len(noted(n4, "lock-released")) == 2
+    wait_for(lambda: len(noted(n4, "lock-released")) == 2, "the release of both locks is logged")
     settled(cluster, n2, [n2, n8])
     stopped, started = n4.service_log()[-1], n2.service_log()[0]
     assert (stopped[1], started[1]) == ("stop", "start")

@@ -32,7 +32,7 @@ def test_a_node_without_the_bridge_is_never_chosen() -> None:
         made.cared_for("web")
         missing = f"missing there: bridge {BRIDGE} (2 nodes)"
         wait_for(lambda: missing in n1.cli("plan", "--lose", "n3", check=False).stdout, "the plan knows it")
-        assert f"no other node has bridge {BRIDGE}" in n2.cli("vm", "show", "web").stdout
+        wait_for(lambda: f"no other node has bridge {BRIDGE}" in n2.cli("vm", "show", "web").stdout, "n2 knows it too")
         assert f"missing there: bridge {BRIDGE}" in refused(n1, "vm", "migrate", "web", "--to", "n2")
         assert missing in n1.cli("drain", "n3", "--dry-run", check=False).stdout
         done = n1.cli("drain", "n3", check=False, timeout=300)

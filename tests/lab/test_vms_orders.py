@@ -14,6 +14,8 @@ from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
 NO_AGENT = {"agent": None}
+CALM = {"token": 3000, "coefficient": 0}
+"""A lease that ends on a busy machine would abort a migration."""
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +34,7 @@ def executes(made: Vms, name: str) -> bool:
 
 
 def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
-    with vms() as made:
+    with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db", "mail"):
             made.start(name, n3)
@@ -53,7 +55,7 @@ def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
 
 def test_the_master_is_drained_and_leaves() -> None:
     """SIGTERM ends the daemon on a node with VMs, as when its host shuts down: they are moved off, then the node leaves."""
-    with vms() as made:
+    with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db"):
             made.start(name, n1)
@@ -83,7 +85,7 @@ def test_a_host_that_is_shut_down_without_room_elsewhere_stops_its_vms() -> None
 
 
 def test_a_vm_is_relocated_stopped_and_started() -> None:
-    with vms() as made:
+    with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "relocate", "web", "--to", "n2", timeout=300)
@@ -132,7 +134,7 @@ def test_a_migration_fails_and_the_vm_stays_where_it_was(where: str) -> None:
             n1.cli("fence", "--confirm", "n2")
         home = made.runs_on("web", n3, n1)
         wait_for(lambda: "moves" not in n1.cli("vm", "show", "web").stdout, "and nothing moves any more")
-        if home is n3:
+        if home is n3 and not made.witness.intervals("web", "running", n2):  # else it had arrived, and died with n2
             assert made.witness.starts("web") == starts
 
 
@@ -155,7 +157,7 @@ def test_a_vm_crashes_and_is_started_at_home_then_elsewhere() -> None:
             wait_for(lambda crashes=crashes: made.witness.starts("web") == crashes + 1, "and has booted anew")  # type: ignore[misc]
         crash()
         made.runs_on("web", n1, n2)
-        assert noted(n3, "vm-given-up", vm="web")
+        wait_for(lambda: noted(n3, "vm-given-up", vm="web"), "its node logs that it gave up")
 
 
 def test_a_broken_vm_fails_with_its_reason_and_the_others_run() -> None:
@@ -200,7 +202,7 @@ def test_libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node() 
 
 def test_without_the_hook_it_is_seen_suspended_and_frozen_until_it_is_put_right() -> None:
     """Only in this test a VM runs twice for a moment: it was started by hand, with its lock switched off."""
-    with vms(verdict=False) as made:
+    with vms(verdict=False, timers=CALM) as made:
         n1, n3 = made.node(1), made.node(3)
         made.cluster.storage.create_image("web")
         n3.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))

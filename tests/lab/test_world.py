@@ -22,7 +22,7 @@ def test_the_device_is_missing_and_appears_later(make_cluster: MakeCluster) -> N
     cluster = up(make_cluster, cloud={"device": "vmbr7"})
     n4 = cluster.node(4)
     wait_for(lambda: n4.lock_files() == LOCKS, "the master has the service all the same")
-    failed = noted(n4, "effect-failed", action="take-address")
+    failed = wait_for(lambda: noted(n4, "effect-failed", action="take-address"), "the failure is logged")
     assert "vmbr7" in failed[0]
     assert status(n4)["role"] == "master"
     n4.ip("link add vmbr7 type bridge", "link set vmbr7 up")

@@ -18,7 +18,7 @@ from lab.node import Node
 from lab.run_with_dog import VIRTUAL
 from lab.stories import noted, status
 from lab.vm_witness import VmWitness
-from lab.waiting import tails
+from lab.waiting import past_unrest, tails
 
 URI, MIGRATE_URI = "qemu:///system", "qemu+tcp://{address}/system?unsafe=1"
 WATCHDOG_MS = 4000
@@ -157,6 +157,7 @@ def vms(nodes: int = 3, verdict: bool = True, **options: Any) -> Iterator[Vms]:
         why_answers(made.cluster)
     except BaseException:
         print(tails(100))  # when pytest asks for the logs, the cluster is already down
+        past_unrest.update(made.cluster.unrest())
         made.down(verdict=False)
         raise
     made.down(verdict)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 live: list["Cluster"] = []  # the clusters that are up
+past_unrest: set[str] = set()  # `unrest` of the clusters that a failed test has already taken down
 
 
 def wait_for(condition: Callable[[], T], what: str, limit: float = LIMIT_S, every: float = 0.03) -> T:
@@ -57,5 +58,5 @@ def _became(node: "Node") -> str:
 
 
 def unrest() -> set[str]:
-    """Return the log lines about rings that broke by themselves, of all clusters that are up (`Cluster.unrest`)."""
-    return {line for cluster in live for line in cluster.unrest()}
+    """Return the log lines about rings that broke by themselves (`Cluster.unrest`)."""
+    return past_unrest | {line for cluster in live for line in cluster.unrest()}
