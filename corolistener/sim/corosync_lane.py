@@ -24,6 +24,8 @@ def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
         case KillNode():
             world.kill(node, action.node)
         case StopCorosync():
+            if not _matters(world):  # the surveys have ended, but the daemon needs them to start its corosync again
+                world.heap.after(SURVEY_MS, lambda: _survey(world))
             world.machines[node].out = True
             world.stop_corosync(node)
         case StartCorosync():
