@@ -84,6 +84,7 @@ class Instance:
     - `tried`: the generation and the destination of the last attempted move.
     - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
+    - `spared_until`: when the incoming instance of a failed migration is destroyed, unless it is seen running before.
 
     Adoption:
     - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
@@ -117,6 +118,7 @@ class Instance:
     stuck: str = ""
     unmoved: str = ""
     immovable: str = ""
+    spared_until: Instant | None = None
     unmanaged: str = ""
     let_go: bool = False
     foreign: bool = False

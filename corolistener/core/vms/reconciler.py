@@ -178,7 +178,7 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
 def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
     troubles.noted(s, instance, now)
     row = s.replica.ledger.row_of(instance.vm)
-    target = _by_placement(s, name, instance, row, given)
+    target = troubles.postponed(s, instance, row, _by_placement(s, name, instance, row, given), now)
     in_panic = s.replica.ledger.panic is not None and target is not Target.SUSPEND and not given.worthless
     if in_panic or unlisted.spared(s, name, now):
         return
@@ -255,6 +255,7 @@ def _due(instances: Instances) -> list[Instant]:
     ends = [instance.ended_at for instance in instances.vms.values()]
     at += [Instant(each + CAUSE_MS) for each in ends if each is not None]
     at += [each for instance in instances.vms.values() for each in pauses.due(instance)]
+    at += [instance.spared_until for instance in instances.vms.values() if instance.spared_until is not None]
     return at + [Instant(each + SHUT_DOWN_MS) for each in asked if each is not None]
 
 

@@ -66,6 +66,5 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
         if instance.state is VmState.SUSPENDED and other is not None and other.state is VmState.RUNNING:
             return Target.DESTROY
         return Target.MOVE if instance.tried != (placed.generation, placed.to) else Target.KEEP
-    # An instance that was last seen arriving may run by now. If its migration has failed, the hypervisor removes it.
-    abandoned = instance.state is VmState.SUSPENDED and not instance.busy and other is not None and bool(other.stuck)
+    abandoned = instance.state is VmState.SUSPENDED and other is not None and bool(other.stuck)
     return Target.DESTROY if abandoned else Target.KEEP

@@ -4,7 +4,7 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import inventory, pauses
-from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance
+from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Target
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
@@ -12,6 +12,8 @@ from corolistener.ids import Instant
 PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
 """The number of pauses in a row, caused by failures, after which another node should try to run the VM. With the default
 back-off, 12 pauses take at least 2.5 minutes. The lower limit is for a VM with a storage that this node does not reach."""
+LATE_REPORT_MS = 3000
+"""How long the target of a failed migration waits for its hypervisor to report that the VM has arrived after all (ms)."""
 
 
 def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
@@ -72,6 +74,15 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
     if row.to and row.live and not instance.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
         instance.tried, instance.stuck = (row.generation, row.to), why
         s.instances.turn += 1
+
+
+def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
+    """Return `target`, but delay the destruction of an instance that was last seen arriving here: it may run by now."""
+    if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
+        instance.spared_until = None
+        return target
+    instance.spared_until = instance.spared_until or Instant(now + LATE_REPORT_MS)
+    return Target.KEEP if now < instance.spared_until else target
 
 
 def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
