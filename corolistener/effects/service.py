@@ -6,11 +6,13 @@ Any other status is a failure, and the last line on stderr gives the reason. eff
 """
 
 import asyncio
+import contextlib
 import json
 import os
 import re
 import time
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Protocol
 
 from corolistener.core.protocol.actions import KillService, StartService, StopService, TakeDatabase
@@ -21,6 +23,8 @@ from corolistener.effects.programs import Programs as Running
 from corolistener.effects.programs import how, remedy
 from corolistener.errors import EffectError
 
+STARTED = "service.started"
+"""A file in the run directory that exists from before a start of the service until a stop or a kill has succeeded."""
 STATUS_S = 10.0
 KILL_S = 2.0
 """Timeout for each of the two ways to kill the service: killing the marked processes, and running the hook's `kill`."""
@@ -58,7 +62,7 @@ class Service:
 
     For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait.
 
-    - `mark`: a value in the environment that identifies the hooks and all processes that they start.
+    - `mark`: the run directory. In the environment, it identifies the hooks and all processes that they start.
     - `database`: the facts for the hook that controls the service's PostgreSQL server, including the path of that hook
       (`database_hook`). Empty if the service has no such server.
     - `facts`: values from the settings that are passed to every hook.
@@ -78,6 +82,7 @@ class Service:
         self._failed: dict[str, tuple[float, str]] = {}
         self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
         self._mark = {belongings.MARK: mark} if mark else {}
+        self._started = Path(mark, STARTED) if mark else None
         self._turn = asyncio.Lock()
         self._running = Running()
 
@@ -99,6 +104,23 @@ class Service:
 
     async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
         """Carry out one action of lane `service`. Cancelling it ends the hook. Raises EffectError if the hook cannot be run."""
+        if isinstance(action, StartService):
+            self._record(started=True)
+        outcome = await self._perform(action)
+        if isinstance(action, StopService | KillService) and outcome.result is Result.DONE:
+            self._record(started=False)
+        return outcome
+
+    def started(self) -> bool:
+        """Return whether this daemon or an earlier one of this boot has started the service, and no stop has succeeded."""
+        return self._started is not None and os.path.exists(self._started)
+
+    def _record(self, started: bool) -> None:
+        if self._started is not None:
+            with contextlib.suppress(OSError):  # the next daemon then relies on the hook's `status` alone
+                self._started.touch(0o600) if started else self._started.unlink()
+
+    async def _perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
         match action:
             case StartService():
                 more: dict[str, Fact] = {"reason": action.reason.value, "ring": str(action.until.ring), "ports": action.ports}

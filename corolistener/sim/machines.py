@@ -98,6 +98,11 @@ class Machine:
         found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
         return tuple(why for why, wrong in found if wrong)
 
+    def service_found(self) -> bool:
+        """Return whether a new daemon finds the service: by the hook's `status`, or by its record of an unfinished stop."""
+        half_stopped = self.service and Lock.SERVICE not in self.locks
+        return half_stopped or (self.service or self.primary) is not self.status_lies
+
     def let_go(self) -> None:
         """Release the master's duties, as cli/let_go does when the daemon has ended permanently."""
         self.address = self.service = self.primary = False

@@ -442,7 +442,7 @@ class World:
         self._incarnations += 1
         daemon = self.daemons[node] = Daemon(self, machine, f"run-{self._incarnations}")
         daemon.take(machine.memory.recalled())
-        runs = (machine.service or machine.primary) is not machine.status_lies
+        runs = machine.service_found()
         daemon.take(Found(machine.address, tuple(sorted(machine.locks, key=lambda lock: lock.value)), runs))
         serving.probe_later(self, node)
         if machine.out:  # systemd starts corosync with the daemon

@@ -159,3 +159,11 @@ def test_the_status_after_a_kill_does_not_wait_for_the_hook_of_the_database(tmp_
             await service.close()
 
     assert asyncio.run(story()).result is Result.DONE
+
+
+def test_the_next_daemon_knows_of_a_start_until_a_stop_has_succeeded(tmp_path: Path) -> None:
+    script = "[ $1 != stop ]"
+    assert not effect(tmp_path, script).started()
+    for action, started in ((START, True), (STOP, True), (KILL, False)):
+        asyncio.run(effect(tmp_path, script).perform(action))
+        assert effect(tmp_path, script).started() is started

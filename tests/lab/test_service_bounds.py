@@ -90,3 +90,20 @@ def test_a_stop_of_twelve_seconds_ends_before_the_service_starts_elsewhere(make_
     n4.heal()
     settled(cluster, n2)
     assert beats.one_after_the_other(cluster.nodes) == [4, 2]
+
+
+def test_the_next_daemon_finishes_a_stop_although_the_hook_gives_no_status(make_cluster: MakeCluster) -> None:
+    """The daemon has ended after it released the lock, and before it stopped the service."""
+    cluster = make_cluster(nodes=1, daemons=True)
+    [node] = cluster.nodes
+    settled(cluster, node)
+    restart(node)
+    node.path("/tmp/.lock.vmmgr.service").unlink()
+    node.stop_corosync()
+    hook = node.path("/etc/corolistener/service")
+    first, rest = hook.read_text().split("\n", 1)
+    hook.write_text(f'{first}\n[ "${{COROLISTENER_ACTION-}}" != status ] || exit 1\n{rest}')
+    assert node.service_running()
+    node.start_daemon()
+    wait_for(lambda: noted(node, "service-status-unknown"), "the hook fails")
+    wait_for(lambda: nothing(node), "the service is stopped")

@@ -10,7 +10,7 @@ import os
 
 from .runs import passes
 
-ALWAYS = (*range(60), 2980212322)
+ALWAYS = (*range(60), 600088, 600181, 2980212322)
 FRESH = 20
 
 

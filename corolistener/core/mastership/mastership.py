@@ -201,6 +201,13 @@ def _decided(s: MastershipScope, now: Instant) -> bool:
     return s.quorate and s.group.settled and s.elected.master not in (None, s.me)
 
 
+def _hands_over(s: MastershipScope, now: Instant) -> bool:
+    """Return whether the next master waits for this node's orderly release. A view that went on without this node does not."""
+    peer = s.group.peers.get(s.me)
+    awaited = s.lease.valid(now) and not (peer is not None and peer.disallowed)
+    return awaited and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
+
+
 def fulfil(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose held state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
@@ -208,7 +215,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     clear, addressed = cleared(s, now), s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.maybe:
         s.duties.service.doubt()  # stop the service even if it never started: that also stops the primary database
-    planned = s.lease.valid(now) and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
+    planned = _hands_over(s, now)
     service_limits.bound(s, planned, now)
     wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
     if s.delegation.ticket is not None and s.duties.relocated_lock.had is False:
