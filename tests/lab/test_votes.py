@@ -112,7 +112,9 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     assert "has no quorum: 1 of 4 votes" in n4.cli("wait").stdout
     n4.stop_corosync()
     n4.heal()
-    n4.start_corosync(pull=True)
+    # The first pull after the link is back may get no answer. On a host, systemd repeats it with each start of corosync.
+    wait_for(lambda: n4.cli("config", "pull", check=False) and n4.config_version() == n1.config_version(), "n4 has the file")
+    n4.start_corosync()
     settled(cluster, n1)
     assert counted(n4) == [3, 3, 2], "a corosync that starts has the change"
     assert "no vote:      n4: `corolistener votes 1 --node 4`" in n1.cli("status").stdout
