@@ -87,8 +87,11 @@ def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
 
 
 def test_a_stale_node_that_starts_again_and_again(make_cluster: MakeCluster) -> None:
-    """A corosync that restarts again and again does not block the others' group. One pull ends the loop."""
-    cluster = up(make_cluster, **QUICK)
+    """A corosync that restarts again and again does not block the others' group. One pull ends the loop.
+
+    Such a node can cause two ring changes with no heartbeat between them. The default lease covers only one, so it is doubled.
+    """
+    cluster = up(make_cluster, settings={"fencing": FENCING["fencing"] | {"lease_ms": 8400}}, **QUICK)
     n2, n4, n8 = cluster.nodes
     missed(cluster, n8)
     n8.start("corosync", ["corosync", "-f"], restart="always", delay_s=0.5, burst=30)
