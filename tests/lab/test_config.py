@@ -424,12 +424,12 @@ def test_a_change_that_costs_quorum_by_itself(make_cluster: MakeCluster) -> None
     wait_for(lambda: all(noted(each, "config-rollback", version=2, to=1) for each in cluster.nodes), "each takes it back")
     wait_for(lambda: all(b"expected_votes: 3" in conf_bytes(each) for each in cluster.nodes), "and has it no more")
 
-    def lasts(node: Node) -> bool:
+    def is_final(node: Node) -> bool:
         seen = status(node)
         repaired = seen.get("phase") == "settled" and seen["config"]["version"] >= 3
         return repaired and all(each["eligible"] for each in seen["nodes"]) and everything(node)
 
-    master = wait_for(lambda: next(filter(lasts, cluster.nodes), None), "somebody is master, and all are admitted")
+    master = wait_for(lambda: next(filter(is_final, cluster.nodes), None), "a master has settled, and all nodes are eligible")
     settled(cluster, master)  # type: ignore[arg-type]
     version = n4.config_version()
     assert version >= 3
