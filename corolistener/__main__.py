@@ -19,6 +19,6 @@ if sys.flags.no_site:
 from corolistener.cli import main  # noqa: E402
 
 status = main()
-if detached := sys.modules.get("corolistener.effects.detached"):
+if detached := sys.modules.get("corolistener.effects.hanging_call"):
     detached.abandon(status)
 sys.exit(status)

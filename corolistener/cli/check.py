@@ -31,7 +31,7 @@ from corolistener.daemon import last_good
 from corolistener.daemon import settings as settings_module
 from corolistener.effects.confstore import Versions
 from corolistener.effects.corosync_check import objection
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 from corolistener.effects.keys import AUTHKEY, load_keys
 from corolistener.effects.local_node import devices_with, node_here
 from corolistener.effects.probes import Needs, directories, exists

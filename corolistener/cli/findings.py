@@ -12,7 +12,7 @@ from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.settings import Settings
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 from corolistener.errors import CorolistenerError
 
 OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"

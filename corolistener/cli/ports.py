@@ -13,7 +13,7 @@ from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.daemon.settings import Settings
 from corolistener.effects import certificates
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 from corolistener.effects.local_node import node_here
 from corolistener.effects.names import address_of
 from corolistener.effects.reach import Reached, reach, silent_links, taken

@@ -103,7 +103,7 @@ class Stores:
 
         Later queries skip the nodes that did not answer, so a dead node causes only one timeout.
         """
-        from corolistener.effects.detached import started
+        from corolistener.effects.hanging_call import started
         from corolistener.effects.pull import Pull, compare
 
         found, keys, port = Found(), (Path(self._cluster.key_file), AUTHKEY), self._cluster.pull_port

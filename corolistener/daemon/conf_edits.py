@@ -14,7 +14,7 @@ from corolistener.core.model.config import Cluster
 from corolistener.core.protocol import commands
 from corolistener.daemon.node import Node
 from corolistener.effects.confstore import Undone, Versions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import ConfigError, EffectError
 
 LOOK_S = 0.5

@@ -12,7 +12,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon.log_levels import LEVELS, ROOMS
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire import values
 from corolistener.wire.control.arguments import shown

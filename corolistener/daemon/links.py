@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Answered
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId

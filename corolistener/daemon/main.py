@@ -33,7 +33,7 @@ from corolistener.daemon.shutdown import Shutdown
 from corolistener.daemon.vm_effects import WATCHDOG
 from corolistener.effects import places, state_lock
 from corolistener.effects.confstore import Versions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.keys import AUTHKEY
 from corolistener.effects.pull_server import PullServer
 from corolistener.effects.rotation import Keyring

@@ -25,7 +25,7 @@ from corolistener.corosync.values import RingId as CorosyncRing
 from corolistener.daemon.notes import Log
 from corolistener.daemon.sender import Sender
 from corolistener.effects import units
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.names import unresolved
 from corolistener.engine.speech import Heard, heard
 from corolistener.errors import CorolistenerError, EffectError

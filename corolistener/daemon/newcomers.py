@@ -15,7 +15,7 @@ from corolistener.core.model.edits import AddNode, Change, RemoveNode
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects import corosync_check
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.local_node import node_here
 from corolistener.effects.names import address_of
 from corolistener.errors import ConfigError, RequestRefused

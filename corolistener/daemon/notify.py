@@ -7,7 +7,7 @@ from pathlib import Path
 
 from corolistener.daemon.sessions import Frame
 from corolistener.effects import trust
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.programs import Programs, how, remedy
 
 DEADLINE_S = 30.0

@@ -18,7 +18,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon.port_table import Outcome, PortTable
 from corolistener.daemon.sender import Sender
 from corolistener.daemon.turns import Turns
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
 from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn

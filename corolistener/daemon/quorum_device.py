@@ -11,7 +11,7 @@ from corolistener.corosync.errors import Access, CsError, Exist, MessageError, T
 from corolistener.corosync.values import RingId
 from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
 from corolistener.daemon.sessions import Frame, Request, Sessions, name_in, number_in
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.arguments import shown
 

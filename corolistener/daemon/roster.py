@@ -11,7 +11,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import CorolistenerError
 from corolistener.ids import NodeId
 

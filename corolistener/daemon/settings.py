@@ -13,8 +13,9 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
 from corolistener.core.model.config import Care, CloudAddress, OnTakeover, ProofKind, Timing
-from corolistener.daemon import kinds, vmmgr
-from corolistener.daemon.kinds import Kind
+from corolistener.daemon import setting_types as kinds
+from corolistener.daemon import vmmgr
+from corolistener.daemon.setting_types import Kind
 from corolistener.daemon.settings_reader import Known, Reading, Remark, kinds_of
 from corolistener.effects import trust
 from corolistener.effects.store.record import Place

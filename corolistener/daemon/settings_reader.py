@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import MISSING, fields
 from typing import Any, NamedTuple, get_type_hints
 
-from corolistener.daemon.kinds import Kind
+from corolistener.daemon.setting_types import Kind
 from corolistener.daemon.toml_lines import line_in_message, line_of
 from corolistener.daemon.vmmgr import Given
 from corolistener.effects import trust

@@ -19,7 +19,7 @@ from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.daemon.votes import VoteRequests
 from corolistener.effects import units
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.wire.control.arguments import yes_in
 

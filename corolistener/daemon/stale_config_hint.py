@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corolistener.core.model.view import NO_RING
 from corolistener.daemon.node import Node
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.keys import AUTHKEY
 from corolistener.effects.pull import TIMEOUT_S, Answered, Pull, PullResult, compare
 from corolistener.errors import CorolistenerError

@@ -20,7 +20,7 @@ from corolistener.daemon.sdnotify import Notifier
 from corolistener.daemon.settings import Settings
 from corolistener.effects import places
 from corolistener.effects.confstore import Versions
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 from corolistener.effects.local_node import node_here
 from corolistener.errors import MissingError
 from corolistener.ids import NodeId

@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.corosync import cfg, cmap
 from corolistener.corosync.errors import CsError, LibraryUnavailable, TryAgain
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 
 AGAIN_S = 0.5
 TIMEOUT_MS = 5000

@@ -15,7 +15,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon import membership
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.arguments import node_in, shown, yes_in
 

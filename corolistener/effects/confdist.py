@@ -24,7 +24,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.corosync.errors import CsError
 from corolistener.effects import corosync_check
 from corolistener.effects.confstore import EDITED, Undone, Versions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
 from corolistener.ids import NodeId
 

@@ -16,7 +16,7 @@ from typing import TypeVar
 from corolistener.corosync.cfg import Cfg
 from corolistener.corosync.cmap import Cmap
 from corolistener.corosync.errors import CsError
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Found = frozenset[Address]

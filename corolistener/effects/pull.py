@@ -28,7 +28,7 @@ from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects import files
 from corolistener.effects.confstore import Versions
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.keys import KEY_PATHS, install_keys, load_key
 from corolistener.effects.local_node import node_here, own_addresses
 from corolistener.effects.names import resolved

@@ -15,7 +15,7 @@ from functools import partial
 
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import encoded, parse
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.names import Address, resolved
 from corolistener.effects.pull import printable, receive
 from corolistener.effects.rotation import AGAIN, Keyring

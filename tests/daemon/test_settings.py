@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Timing
-from corolistener.daemon import kinds, settings
+from corolistener.daemon import setting_types, settings
 from corolistener.errors import ConfigError
 
 
@@ -158,7 +158,7 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ('[store]\nurl = "postgresql://u@h:port/d"', "FILE:2: store.url: expected"),
         (
             '[store]\nurl = "postgresql://u:secret@h/d"',
-            f"FILE:2: store.url: expected {kinds.STORE.expected}, found something else",
+            f"FILE:2: store.url: expected {setting_types.STORE.expected}, found something else",
         ),
         ('[store]\nurl = "postgresql://u@h/d?password=secret"', "FILE:2: store.url: expected"),
         ('[locks]\ndirectory = "tmp"', "FILE:2: locks.directory: expected an absolute path, found 'tmp'"),

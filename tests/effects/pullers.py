@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Pull, PullResult, pull, receive
 from corolistener.effects.pull_server import PullServer
 from corolistener.ids import NodeId

@@ -6,7 +6,7 @@ import sys
 PROGRAM = """
 import os, runpy, threading
 import corolistener.cli
-from corolistener.effects.detached import started
+from corolistener.effects.hanging_call import started
 
 class Freed:
     def __del__(self, write=os.write):

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.confchange.apply import config_id
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Pull, Pulled, PullResult, compare
 
 from .conffiles import names

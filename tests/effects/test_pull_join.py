@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Pull, Pulled, pull
 from corolistener.effects.pull_server import PullServer
 from corolistener.errors import ConfigError, RequestRefused

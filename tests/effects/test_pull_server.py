@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from corolistener.effects import pull_server
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Newcomer, Pull, Pulled, ask_removal, pull
 from corolistener.effects.pull_server import CLIENTS_MOST, TOKEN_S, PullServer, Tokens
 from corolistener.errors import ConfigError, EffectError, RequestRefused

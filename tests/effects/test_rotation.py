@@ -14,7 +14,7 @@ import pytest
 
 from corolistener.effects import certificates, keys, units
 from corolistener.effects.certificates import LIBVIRT, QEMU, Credentials
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.pull import Pull, compare
 from corolistener.effects.pull_server import PullServer
 from corolistener.effects.rotation import Keyring

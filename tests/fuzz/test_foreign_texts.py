@@ -8,10 +8,10 @@ import pytest
 
 from corolistener.cli import ask, place
 from corolistener.core.protocol.actions import Answer
-from corolistener.daemon import kinds, settings
-from corolistener.daemon.kinds import Kind
+from corolistener.daemon import setting_types, settings
 from corolistener.daemon.operators import Operators
 from corolistener.daemon.sdnotify import Notifier
+from corolistener.daemon.setting_types import Kind
 from corolistener.effects.lockfiles import LONGEST, _owner
 from corolistener.effects.marks import decode
 from corolistener.errors import ConfigError, RequestRefused
@@ -37,14 +37,14 @@ ODD = (
     None,
     True,
 )
-KINDS = sorted(name for name, value in vars(kinds).items() if isinstance(value, Kind))
-MADE = {"seconds": kinds.seconds(0, 60), "whole": kinds.whole(0, 60), "words": kinds.one_of("a", "b")}
+KINDS = sorted(name for name, value in vars(setting_types).items() if isinstance(value, Kind))
+MADE = {"seconds": setting_types.seconds(0, 60), "whole": setting_types.whole(0, 60), "words": setting_types.one_of("a", "b")}
 
 
 @pytest.mark.parametrize("name", [*KINDS, *MADE])
 @pytest.mark.parametrize("value", ODD, ids=range(len(ODD)))
 def test_a_setting_of_any_kind_is_accepted_or_refused(name: str, value: Any) -> None:
-    kind: Kind = MADE.get(name) or getattr(kinds, name)
+    kind: Kind = MADE.get(name) or getattr(setting_types, name)
     with suppress(ValueError, OverflowError):
         kind.accept(value)
 

@@ -1,6 +1,6 @@
 """Connections to one libvirtd, and the events that it sends.
 
-libvirt's calls block, so each runs in a thread (effects/detached), on a connection that no other thread uses. libvirt 9.0
+libvirt's calls block, so each runs in a thread (effects/hanging_call), on a connection that no other thread uses. libvirt 9.0
 crashes the process if two calls are in flight on one connection to a libvirtd that hangs, or if a connection is closed during a
 call. So one connection only receives events, and each other connection carries one call at a time. libvirtd answers only five
 calls of one client at once anyway.
@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 
 import libvirt
 
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 
 KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""

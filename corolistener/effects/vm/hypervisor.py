@@ -28,7 +28,7 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import leftovers, operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
 from corolistener.effects.vm.files import EVERY_S, DefinitionFiles

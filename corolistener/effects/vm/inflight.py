@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Outcome
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Fault, Lines, plainly
 from corolistener.effects.vm.operations import Call, Guard, Keep, Text

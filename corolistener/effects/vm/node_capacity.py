@@ -7,7 +7,7 @@ from functools import partial
 
 from corolistener.core.model.needs import bounded
 from corolistener.core.model.vm import Capacity
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm.connections import Lines, within
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown

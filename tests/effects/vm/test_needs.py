@@ -11,7 +11,7 @@ from lab.hypervisor import domain_xml
 
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
-from corolistener.effects.detached import detached
+from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import node_capacity
 from corolistener.effects.vm.needs import on_disk
 
