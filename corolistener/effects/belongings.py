@@ -9,6 +9,7 @@ import os
 import signal
 import time
 from collections.abc import Iterator
+from typing import NamedTuple
 
 MARK = "COROLISTENER_SERVICE_OF"
 """The environment variable that marks a process. Its value is the daemon's run directory, because several
@@ -16,35 +17,40 @@ daemons may share a machine."""
 AGAIN_S = 0.02
 
 
+class _Process(NamedTuple):
+    parent: int
+    started: int  # clock ticks since the boot
+
+
 def kill(mark: str, within_s: float) -> tuple[int, ...]:
     """Kill processes with this mark until all are gone. Returns the pids that still exist after `within_s`."""
     end = time.monotonic() + within_s
-    while found := sorted(belonging(mark)):
+    while found := belonging(mark):
         if time.monotonic() >= end:
-            return tuple(found)
-        for pid in found:
-            _kill(pid)
+            return tuple(sorted(found))
+        for pid, started in sorted(found.items()):
+            _kill(pid, started)
         time.sleep(AGAIN_S)
     return ()
 
 
-def belonging(mark: str) -> set[int]:
-    """Return the pids of all marked processes and their descendants, except this process and ended processes."""
+def belonging(mark: str) -> dict[int, int]:
+    """Return the start time, by pid, of all marked processes and their descendants, except this process and zombies."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
-    parents, found = dict[int, int](), set[int]()
+    processes, found = dict[int, _Process](), set[int]()
     for pid in _pids():
-        parent = _parent(pid)
-        if parent is None or pid == me:
+        process = _process(pid)
+        if process is None or pid == me:
             continue
-        parents[pid] = parent
+        processes[pid] = process
         if wanted in _environment(pid):
             found.add(pid)
     more = True
     while more:
-        descended = {pid for pid, parent in parents.items() if parent in found} - found
+        descended = {pid for pid, process in processes.items() if process.parent in found} - found
         more = bool(descended)
         found |= descended
-    return found
+    return {pid: processes[pid].started for pid in found}
 
 
 def _pids() -> Iterator[int]:
@@ -61,24 +67,24 @@ def _environment(pid: int) -> list[bytes]:
         return []
 
 
-def _parent(pid: int) -> int | None:
-    """The parent of a process; None if the process has ended, even if it is still a zombie."""
+def _process(pid: int) -> _Process | None:
+    """Return the parent and start time of a process; None if the process has ended, even if it is still a zombie."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as stat:
-            state, parent = stat.read().rpartition(b")")[2].split()[:2]
+            state, parent, *_, started = stat.read().rpartition(b")")[2].split()[:20]  # fields 3 to 22 of proc(5)
     except (OSError, ValueError):
         return None
-    return None if state in (b"Z", b"X") else int(parent)
+    return None if state in (b"Z", b"X") else _Process(int(parent), int(started))
 
 
-def _kill(pid: int) -> None:
-    """Kill a process through a pidfd, so that reuse of the pid during this call cannot redirect the signal."""
+def _kill(pid: int, started: int) -> None:
+    """Kill the process with this pid and start time. A later process that has reused the pid gets no signal."""
     try:
         descriptor = os.pidfd_open(pid)
     except OSError:
         return
     try:
-        if _parent(pid) is not None:
+        if (process := _process(pid)) is not None and process.started == started:
             signal.pidfd_send_signal(descriptor, signal.SIGKILL)
     except OSError:
         pass  # the process has just ended

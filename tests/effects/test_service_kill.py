@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -167,3 +168,12 @@ def test_the_next_daemon_knows_of_a_start_until_a_stop_has_succeeded(tmp_path: P
     for action, started in ((START, True), (STOP, True), (KILL, False)):
         asyncio.run(effect(tmp_path, script).perform(action))
         assert effect(tmp_path, script).started() is started
+
+
+def test_a_process_that_reuses_the_pid_is_not_killed(tmp_path):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={belongings.MARK: str(tmp_path)}) as cat:
+        os.write(cat.stdin.fileno(), b"x")
+        assert cat.stdout.read(1) == b"x"
+        started = belongings.belonging(str(tmp_path))[cat.pid]
+        belongings._kill(cat.pid, started - 1)  # the search had found an earlier owner of this pid
+    assert cat.returncode == 0
