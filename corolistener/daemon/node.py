@@ -13,7 +13,7 @@ from pathlib import Path
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Serving, Timing
 from corolistener.core.protocol import events
-from corolistener.core.protocol.actions import Answer, Lock
+from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.lanes import Family
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.questions import Questions
@@ -121,13 +121,11 @@ class Node:
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()
-        locks = await self.locks.found()
-        # Without a lease, the lock goes before the service. A hook may report a half-stopped service as stopped.
-        half_stopped = self.service.started() and Lock.SERVICE not in locks
         found = events.Found(
             address=self.settings.address is not None and await self.addresses.present(self.settings.address),
-            locks=locks,
-            service=await self._service_runs() or half_stopped,
+            locks=await self.locks.found(),
+            service=await self._service_runs(),
+            started=self.service.started(),
         )
         probed = await self.probes.first()
         told = await self.vms.open()  # last, because it arms the watchdog

@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.events import Found, Outcome, Result
 from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
@@ -98,10 +98,10 @@ class Machine:
         found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
         return tuple(why for why, wrong in found if wrong)
 
-    def service_found(self) -> bool:
-        """Return whether a new daemon finds the service: by the hook's `status`, or by its record of an unfinished stop."""
-        half_stopped = self.service and Lock.SERVICE not in self.locks
-        return half_stopped or (self.service or self.primary) is not self.status_lies
+    def found(self) -> Found:
+        """Return the duties that a new daemon finds on this machine."""
+        status = (self.service or self.primary) is not self.status_lies
+        return Found(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
 
     def let_go(self) -> None:
         """Release the master's duties, as cli/let_go does when the daemon has ended permanently."""

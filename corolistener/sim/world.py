@@ -28,7 +28,6 @@ from corolistener.core.protocol.events import (
     CorosyncLost,
     Departure,
     Event,
-    Found,
     LeaveAsked,
     Outcome,
     Result,
@@ -442,8 +441,7 @@ class World:
         self._incarnations += 1
         daemon = self.daemons[node] = Daemon(self, machine, f"run-{self._incarnations}")
         daemon.take(machine.memory.recalled())
-        runs = machine.service_found()
-        daemon.take(Found(machine.address, tuple(sorted(machine.locks, key=lambda lock: lock.value)), runs))
+        daemon.take(machine.found())
         serving.probe_later(self, node)
         if machine.out:  # systemd starts corosync with the daemon
             corosync_lane.start(self, node)

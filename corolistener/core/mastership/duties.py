@@ -144,11 +144,12 @@ class Duties:
         self.address.had = self.address.found = found.address
         self.service_lock.had = self.service_lock.found = Lock.SERVICE in found.locks
         self.relocated_lock.had = self.relocated_lock.found = Lock.RELOCATED in found.locks
-        self.service.had = True if found.service else None if self.service_lock.had else False
-        self.service.found = found.service
+        # A node without a lease releases the lock first. A hook may report a service that is half stopped as stopped.
+        self.service.found = found.service or (found.started and not self.service_lock.had)
+        self.service.had = True if self.service.found else None if self.service_lock.had else False
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)
-            out.note(NoteCode.ADOPTED, address=found.address, locks=locks, service=found.service)
+            out.note(NoteCode.ADOPTED, address=found.address, locks=locks, service=self.service.found)
 
     def all(self) -> tuple[Duty, ...]:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)

@@ -147,6 +147,8 @@ class Found:
     address: bool = False
     locks: tuple[Lock, ...] = ()
     service: bool = False
+    started: bool = False
+    """True if a daemon has started the service, and no stop has finished since. `service` is what the hook reports."""
 
 
 @dataclass(frozen=True, slots=True)
