@@ -1,1 +1,1 @@
-"""The decisions of one node: pure values and functions, without clock, log, I/O, randomness or waiting."""
+"""The decision logic of one node: pure values and functions, with no clock, logging, I/O, randomness or blocking."""

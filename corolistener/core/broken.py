@@ -91,18 +91,18 @@ class Broken:
     feed_at: Instant = Instant(0)
     others: tuple[NodeId, ...] = ()
     since: Instant | None = None
-    """The time since which other daemons that form a quorum have been in the group."""
+    """The time since which the other daemons in the group have continuously formed a quorum."""
     dropping: DropAddress | None = None
     """The action that removes the cloud IP; None if no cloud IP is configured."""
     releasing: dict[Ticket, Release] = field(default_factory=dict)
     """The actions in flight that release the master's duties."""
     again: list[Release] = field(default_factory=list)
-    """The failed releases. They are retried at `again_at`, because other nodes rely on the service stopping here."""
+    """Failed actions to release a duty. They are retried at `again_at`, because other nodes rely on the service stopping."""
     again_at: Instant = Instant(0)
     deadline: Instant | None = None
 
     def step(self, event: Event, now: Instant) -> list[Action]:
-        """Handle events about instances, watchdog and group, and refuse requests of operators; return the next actions."""
+        """Handle instance, watchdog and group events, and reject operator requests. Return the next actions."""
         match event:
             case Listed(observed):
                 self._listed(observed)

@@ -141,7 +141,7 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
 def _of_configuration(
     s: State, sender: NodeId, message: Proposed | Wanted | Text | Stored | Unstored | Committed, now: Instant
 ) -> None:
-    """Handle changes of corosync.conf, and messages about which node has which text."""
+    """Handle messages that change corosync.conf, transfer it, or report which version a node has stored."""
     match message:
         case Proposed():
             change_requests.proposed(s, sender, message)

@@ -1,4 +1,4 @@
-"""`Core` takes one event and returns a list of actions. It decides; it never waits.
+"""`Core` takes one event and returns a list of actions. It only makes decisions and never blocks.
 
 Read `step` first. One handler applies the event to the state. Then one level-triggered pass decides which node is master,
 whether this node may act as master, and which actions lead from the actual state to the wanted state."""
@@ -64,7 +64,7 @@ STALL_HEARTBEATS = 4
 
 
 class Core(Questions):
-    """The decisions of one node. Its state changes, but it is deterministic: equal config and events give equal actions."""
+    """The decision logic of one node. It is stateful but deterministic: the same config and events produce the same actions."""
 
     def __init__(self, config: Config) -> None:
         self.state = State.of(config)
@@ -74,7 +74,7 @@ class Core(Questions):
         times at which members were last heard."""
 
     def step(self, event: Event, now: Instant) -> list[Action]:
-        """Handle one event at the node's own time `now` (ms) and return the next actions. Raises no errors of its own."""
+        """Handle one event at local time `now` (ms) and return the resulting actions. Never raises an exception on purpose."""
         s = self.state
         if self.broken is not None:
             return self.broken.step(event, now)
@@ -232,7 +232,7 @@ class Core(Questions):
         releases: list[Release] = [drop] if drop is not None else []
         releases += [ReleaseLock(s.out.ticket(), lock, Reason.BROKEN) for lock in Lock]
         # Kill the service instead of stopping it gracefully: a broken node enforces no stop timeout, and the other nodes rely
-        # on the service ending in time.
+        # on the service stopping in time.
         releases.append(KillService(s.out.ticket(), Reason.BROKEN))
         for action in releases:
             s.out.do(action)

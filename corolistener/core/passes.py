@@ -1,4 +1,4 @@
-"""Decides whether a step needs a full pass, or only heartbeat and watchdog (docs/decisions/0012)."""
+"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (docs/decisions/0012)."""
 
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Rows

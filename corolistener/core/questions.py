@@ -1,4 +1,4 @@
-"""The questions that the daemon may ask the core. No question changes a decision."""
+"""Read-only queries that the daemon can run on the core. They never affect a decision."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -23,7 +23,8 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 class Questions:
-    """The reading side of `Core`. Outside the core, only the engine and the simulator use `state` (tests/test_rooms.py)."""
+    """The read-only interface of `Core`. Outside the core, only the engine and the simulator use
+    `state` (tests/test_rooms.py)."""
 
     state: State
     broken: Broken | None
@@ -35,7 +36,7 @@ class Questions:
 
     @property
     def ring(self) -> RingId:
-        """corosync's present ring."""
+        """The current corosync ring."""
         return self.state.group.ring
 
     @property
@@ -55,7 +56,7 @@ class Questions:
 
     @property
     def surveys_links(self) -> bool:
-        """Whether this node needs to know which nodes hear each other (`LinksSurveyed`)."""
+        """Whether this node needs to know which nodes can reach each other (`LinksSurveyed`)."""
         return self.broken is None and connectivity.wanted(self.state)
 
     def status(self, now: Instant) -> Status:
@@ -111,11 +112,11 @@ class Questions:
         return carriers_of(self.state)
 
     def candidates(self, name: VmName) -> tuple[Destination, ...]:
-        """Return for each other node whether it could take this VM, and why not."""
+        """Return for each other node whether it could take this VM, and if not, why."""
         return candidates_of(self.state, name)
 
     def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
-        """Return where the VMs of these nodes would go. Raises RequestRefused."""
+        """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
 
     def contradiction(self, order: PolicyOrder) -> str:
@@ -123,7 +124,7 @@ class Questions:
         return contradictions.objection(self.state, order)
 
     def vms_in_the_way(self, drain: bool) -> list[VmName]:
-        """Return the VMs because of which this node objects to being shut down.
+        """Return the VMs that block a shutdown of this node.
 
         `drain` is True if there is time to move VMs to other nodes.
         """

@@ -1,4 +1,4 @@
-"""The level-triggered pass: the steps of all packages of the core, in order. Each docstring explains its step's position.
+"""The reconciliation pass: runs one step for each part of the core, in a fixed order that the steps' docstrings explain.
 
 A step returns the times at which it must run again if no event arrives. Times that are not in the future are ignored."""
 
@@ -89,7 +89,7 @@ def _vms(s: State, now: Instant) -> Deadlines:
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:
-    """Log reminders about VMs that wait. This step only writes to the log."""
+    """Log reminders about VMs that are waiting to run. This step only writes to the log."""
     reminders.remind(s, now)
     return reminders.deadline(s)
 
@@ -150,7 +150,7 @@ def deadline(s: State) -> Instant | None:
 
 
 def _next(at: Deadlines, last: Instant) -> Instant | None:
-    """Return the first instant after the last step. This must be fast, because every step calls it."""
+    """Return the earliest deadline after `last`. This must be fast, because it runs for every event."""
     found = None
     for instant in at:
         if instant is not None and instant > last and (found is None or instant < found):

@@ -29,7 +29,7 @@ LIVED = {node: _lived(node) for node in (1, 2)}
 
 
 def _near(core: Core) -> st.SearchStrategy[messages.Message]:
-    """Messages that look valid: they name this ring, this group and these files."""
+    """Generate plausible messages, which refer to the core's current ring, group and configuration files."""
     s = core.state
     nodes = st.sampled_from([NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(9)])
     rings = st.sampled_from([s.group.ring, view.RingId(s.group.ring.seq + 4, NodeId(2))])

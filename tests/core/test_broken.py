@@ -1,4 +1,4 @@
-"""A node whose decision code is broken still suspends its instances and feeds its watchdog."""
+"""After an invariant violation, a node still suspends its instances and feeds its watchdog."""
 
 from dataclasses import replace
 
@@ -56,7 +56,7 @@ def kinds(actions: list[Action]) -> list[type[Action]]:
 
 
 def suspended(kept: Broken, now: int = 0) -> list[Action]:
-    """Let the started `SuspendVm` action finish at once."""
+    """Complete the pending `SuspendVm` action successfully, and return the next actions."""
     (begun,) = [action for action in kept.proceed(Instant(now)) if isinstance(action, SuspendVm)]
     return kept.step(Finished(begun.ticket, DONE), Instant(now))
 
@@ -135,7 +135,10 @@ def test_a_gap_begins_the_wait_anew() -> None:
 
 @pytest.mark.parametrize(("rows", "quiet"), [((), True), ((ROW,), False)])
 def test_who_sees_no_vms_may_have_those_that_the_ledger_places_here(rows: tuple[Placed, ...], quiet: bool) -> None:
-    """The settings name no hypervisor any more (seed 20125 of two to five nodes with eight VMs)."""
+    """A node whose hypervisor was removed from the settings may still run the VMs that the ledger places on it.
+
+    Found by the simulator: seed 20125, with two to five nodes and eight VMs.
+    """
     core = acting(*rows)
     core.state.config = replace(core.state.config, care=Care(hypervisor=False))
     core.state.instances.known = False

@@ -1,4 +1,4 @@
-"""A broken node repeats what releases the master's duties until it succeeds: the other nodes rely on it."""
+"""After an invariant violation, a node retries releasing the master's duties until it succeeds: other nodes rely on that."""
 
 from test_invariants import NOW, acting
 

@@ -1,4 +1,4 @@
-"""Changes of corosync.conf: the cause of each change, and an offer that a disk fails to withdraw."""
+"""Changes of corosync.conf: the cause of each change, and the withdrawal of an offer when the disk write fails."""
 
 import pytest
 from test_invariants import FILE, NOW, acting

@@ -1,4 +1,4 @@
-"""Which ring can last, and when a node leaves it: core/membership/links and connectivity."""
+"""Tests which nodes can form a stable ring, and when a node stops its corosync (core/membership/links and connectivity)."""
 
 import pytest
 
@@ -17,7 +17,7 @@ DONE = Outcome(Result.DONE)
 
 
 def links(*pairs: str) -> dict[NodeId, tuple[NodeId, ...]]:
-    """Return the reports of all nodes, if these pairs of nodes hear each other."""
+    """Return each node's link report for a network in which only the given pairs of nodes are connected."""
     nodes = sorted(set("".join(pairs)))
     heard = {one: [other for other in nodes if {one, other} in map(set, pairs)] for one in nodes}
     return {NodeId(int(one)): tuple(NodeId(int(other)) for other in others) for one, others in heard.items()}
@@ -29,7 +29,7 @@ def links(*pairs: str) -> dict[NodeId, tuple[NodeId, ...]]:
         (("12", "13", "23"), (1, 2, 3)),
         (("13", "23"), (1, 3)),
         (("12", "23"), (1, 2)),
-        (("12", "23", "24", "25", "34", "35", "45"), (2, 3, 4, 5)),  # only n2 hears n1, the highest: three are better than one
+        (("12", "23", "24", "25", "34", "35", "45"), (2, 3, 4, 5)),  # top-ranked n1 reaches only n2: the larger ring wins
         (("12", "34"), (1, 2)),
     ],
 )
@@ -50,12 +50,12 @@ def test_a_pair_is_named_only_if_a_third_node_hears_both() -> None:
 
 
 def test_a_node_that_was_just_cut_off_blames_no_other_link() -> None:
-    """No node answers, but knet still reports its links as connected."""
+    """A node was just isolated: no peer answers the link survey, but knet still reports the links as connected."""
     assert broken_pairs({NodeId(3): (NodeId(1), NodeId(2))}) == []
 
 
 class Node:
-    """A core of node `me` of three nodes. It has no lease. `actions` are those that concern corosync."""
+    """The core of node `me` in a three-node cluster, without a lease. `actions` returns only the actions on corosync."""
 
     def __init__(self, me: int) -> None:
         nodes = tuple(NodeEntry(NodeId(each), priority=100 - each) for each in (1, 2, 3))
@@ -70,7 +70,7 @@ class Node:
         return [each for each in self.s.out.take() if isinstance(each, StopCorosync | StartCorosync)]
 
     def stopped(self, now: int) -> None:
-        """Let the node stop its corosync at this time."""
+        """Make the node stop its corosync at time `now`."""
         assert self.actions(now - connectivity.PATIENCE_MS, links("13", "23")) == []
         [stop] = self.actions(now)
         assert isinstance(stop, StopCorosync)

@@ -1,4 +1,4 @@
-"""Finds policies that no placement could fulfil, and only those. The VMs are those of a virtual cluster with three nodes."""
+"""Tests that unsatisfiable VM policies are rejected and all others are accepted, in a simulated three-node cluster."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ from corolistener.sim.script import Teller
 
 
 def said(vms: Sequence[str], then: Sequence[str] = (), **wanted: object) -> str:
-    """Create these VMs, run further commands, and return what is said against a change of the VM `a`."""
+    """Create the VMs and run the commands in `then`. Return why the policy change for VM `a` is rejected, or ''."""
     teller = Teller()
     teller.play(["nodes 3", "vms boots=never watchdog=off memory=16G", "boot", "settle"])
     teller.play([f"vm create {vm}" for vm in vms] + ["settle", *then])
@@ -73,7 +73,7 @@ def test_what_contradicts_itself_or_others(vms: list[str], wanted: dict[str, obj
         (["a on n1 together=g nodes=1", "b on n1 together=g nodes=2"], {"nodes": frozenset()}),
         (["a on n1", "b on n2 apart=h nodes=2", "c on n3 apart=h nodes=2,3"], {"apart": groups("h")}),
         (["a on n1 together=g apart=g"], {"priority": 3}),
-        # Three VMs contradict each other. Each step of the correction must be possible.
+        # The policies of three VMs conflict. An operator must be able to correct them one VM at a time.
         (["a on n1 together=g apart=h", "b on n1 together=g apart=h", "c on n1 together=g apart=h"], {"apart": frozenset()}),
     ],
 )

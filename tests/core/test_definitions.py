@@ -96,7 +96,7 @@ def test_what_was_on_its_way_when_the_ring_was_lost_is_told_again() -> None:
 
 
 def test_many_are_written_by_one_action_and_each_by_itself_when_that_failed() -> None:
-    """One of these definitions may be impossible to write. The others must not wait for it."""
+    """If one definition in a batch cannot be written, the other definitions must still be written without delay."""
     definitions, out = DefinitionStore(), Out()
     texts = [Definition(VmName(f"v{number}"), SHA, TEXT) for number in range(4)]
     for each in texts:

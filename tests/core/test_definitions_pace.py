@@ -19,7 +19,7 @@ def text(number: int) -> tuple[VmName, str, bytes]:
 
 
 def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
-    """A daemon with 100 VMs once requested 100 writes at its start: 36 failed, and one definition was never sent."""
+    """Regression: a daemon with 100 VMs requested 100 writes at startup; 36 failed, and one definition was never sent."""
     definitions, out = DefinitionStore(), Out()
     for number in range(100):
         definitions.defined(Defined(*text(number)), out)

@@ -1,4 +1,4 @@
-"""A node that is asked to leave the cluster."""
+"""Tests how a node handles a request to leave the cluster."""
 
 from test_invariants import ME, NOW, ROW, A, acting
 

@@ -1,4 +1,4 @@
-"""core/mastership/differences: settings that members rely on from each other, and members that differ in them."""
+"""Tests the detection of settings that differ between members (core/mastership/differences)."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ Said = tuple[tuple[str, str], ...]
 
 
 def state(here: Said, there: Said) -> State:
-    """Return the state of node 1 of two nodes, with the settings that each node has announced."""
+    """Return the state of node 1 in a two-node cluster, with the settings that each node has announced."""
     teller = Teller()
     teller.play(["nodes 2", "boot", "settle"])
     s = teller.w.daemons[N1].pump.core.state

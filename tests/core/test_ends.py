@@ -1,4 +1,4 @@
-"""The end of an instance has one cause, in whatever order the events arrive (safety.md, rule 14)."""
+"""Each termination of an instance is attributed to exactly one cause, regardless of event order (safety.md, rule 14)."""
 
 import pytest
 
@@ -82,7 +82,10 @@ def test_without_a_cause_it_is_a_crash_and_that_is_taken_back_until_it_is_starte
 
 
 def test_late_news_of_the_former_one_is_no_end_of_one_whose_start_is_in_doubt() -> None:
-    """Otherwise the ledger would record that the user had shut the VM down, and the VM would run nowhere."""
+    """A late shutdown event for the previous instance must not be attributed to the instance that is being started.
+
+    Otherwise the ledger would record that the user had shut the VM down, and no node would run the VM.
+    """
     instances, instance = made()
     instance.begin(Ticket(1), Operation.DESTROY, 3)
     instance.end(Outcome(Result.DONE), T0, TIMING)

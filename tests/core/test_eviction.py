@@ -1,4 +1,4 @@
-"""Eviction of a member that was left behind: only by a master that may act, and only if nothing is lost."""
+"""Eviction of a member with outdated instances: only the acting master evicts, and only if that is safe for the cluster."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,7 +25,7 @@ STALE = Report(A, VmState.SUSPENDED, 1)
 
 
 def master(*instances: Report) -> State:
-    """Return the master of three nodes. VM a is placed on node 2, and node 3 has returned with these instances."""
+    """Return the master's state in a three-node cluster. VM `a` is placed on node 2; node 3 has rejoined with `instances`."""
     file = ConfigId(1, "sha")
     s = Core(Config(ME, "boot", "run-1", Cluster(file, "VMmanager", ()))).state
     s.group.ring, s.group.ring_nodes, s.group.members, s.group.joined = RING, NODES, NODES, True

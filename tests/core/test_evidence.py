@@ -1,4 +1,4 @@
-"""When each kind of proof about a lost node exists: safety.md, "The argument", 5."""
+"""Tests when each kind of proof about a lost node becomes valid (safety.md, "The argument", 5)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Queries on `Group` that run at every step give the same results as their plain definitions."""
+"""The optimized `Group` queries that run at every step return the same results as straightforward implementations."""
 
 from dataclasses import replace
 
@@ -37,7 +37,10 @@ def test_the_files_are_those_of_now() -> None:
 
 @given(st.dictionaries(st.integers(1, 9), st.integers(0, 40), min_size=1), st.integers(0, 40))
 def test_the_next_silence(seen: dict[int, int], last: int) -> None:
-    """The first instant after `last` when another node has been silent for a lease. A node does not declare itself silent."""
+    """The next deadline is the first time after `last` at which a peer has been silent for a whole lease period.
+
+    A node never declares itself absent.
+    """
     made = group(*seen)
     made.seen = {NodeId(node): Instant(at) for node, at in seen.items()}
     found = [at for at in made.silences(LEASE_MS, Instant(last)) if at > last]

@@ -41,32 +41,32 @@ def instance(state: VmState | None = None, generation: int = 0, **facts: Any) ->
         # with a lease, running instances continue while the ledger is being opened
         (instance(RUNNING, 3), HERE, True, False, False, False, Target.KEEP),
         (instance(SUSPENDED, 3), HERE, True, False, False, False, Target.KEEP),
-        # after an absence: nothing runs before the ledger is committed and this node is readmitted
+        # after losing its lease, the node runs no VM until the ledger is committed and the node is readmitted
         (instance(SUSPENDED, 3), HERE, True, True, True, True, Target.SUSPEND),
         (instance(RUNNING, 3), HERE, True, True, False, False, Target.SUSPEND),
-        # same node and generation: resume; another generation: the memory is outdated
+        # an instance of the current generation is resumed; any other generation has outdated memory and is destroyed
         (instance(SUSPENDED, 3), HERE, True, False, True, False, Target.RUN),
         (instance(SUSPENDED, 2), HERE, True, False, True, False, Target.DESTROY),
         (instance(SUSPENDED, 0), HERE, True, False, True, False, Target.DESTROY),
-        # exception: an instance that is being started has no label yet
+        # exception: an instance that is being started has no generation label yet
         (instance(SUSPENDED, 0, ticket=Ticket(1), operation=Operation.START), HERE, True, False, True, False, Target.RUN),
         (instance(SUSPENDED, 0, ticket=Ticket(1), operation=Operation.RESUME), HERE, True, False, True, False, Target.DESTROY),
         (instance(RUNNING, 2), HERE, True, False, True, False, Target.DESTROY),
         (instance(RUNNING, 0), HERE, True, False, True, False, Target.RUN),
-        # placed elsewhere: destroyed, even on a node that is not readmitted yet, but suspended first
+        # if the VM is placed elsewhere, the instance is suspended and then destroyed, even before the node is readmitted
         (instance(SUSPENDED, 3), ELSEWHERE, True, True, True, False, Target.DESTROY),
         (instance(SUSPENDED, 3), ELSEWHERE, True, False, True, False, Target.DESTROY),
         (instance(RUNNING, 3), ELSEWHERE, True, False, True, False, Target.SUSPEND),
         (instance(SUSPENDED, 3), ELSEWHERE, True, False, False, False, Target.KEEP),
         (instance(SUSPENDED, 3, rogue=True), ELSEWHERE, True, False, True, False, Target.SUSPEND),
-        # a rogue instance on the node where the VM was placed later: its memory is outdated too
+        # a rogue instance has outdated memory, even if the VM is later placed on the same node
         (instance(SUSPENDED, 0, rogue=True), HERE, True, False, True, False, Target.DESTROY),
         (instance(SUSPENDED, 0, rogue=True), HERE, True, False, False, False, Target.SUSPEND),
-        # placed here but absent: started when it is due
+        # a VM that is placed here but has no instance is started when its turn comes
         (instance(), HERE, True, False, True, True, Target.RUN),
         (instance(), HERE, True, False, True, False, Target.KEEP),
         (instance(ended=True), HERE, True, False, True, True, Target.KEEP),
-        # not for this node to decide
+        # in these cases the node must leave the instance unchanged
         (instance(RUNNING), None, True, False, True, True, Target.KEEP),
         (instance(SUSPENDED), None, True, False, True, True, Target.KEEP),
         (instance(), OFF, True, False, True, True, Target.KEEP),
@@ -187,7 +187,8 @@ def test_who_was_asked_to_shut_down_did_not_do_so_by_its_users_will() -> None:
 
 
 def test_what_is_known_to_be_gone_has_not_ended_once_more() -> None:
-    """The event about a destroyed instance arrived during the next start, and looked like a shutdown by the user."""
+    """Regression: a late event about a destroyed instance arrived during the next start and was mistaken for
+    a user shutdown."""
     instances = Instances()
     instances.listed((), T0)
     instances.seen(ObservedInstance(VM, SUSPENDED, 2))

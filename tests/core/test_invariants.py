@@ -43,7 +43,7 @@ ROW = Placed(A, ME, 4)
 
 
 def acting(*rows: Placed) -> Core:
-    """Return the master of a view of two nodes, with a lease and a committed ledger."""
+    """Return the core of the master in a two-node view, with a lease and a committed ledger."""
     core = Core(Config(ME, "boot", "run-1", Cluster(FILE, "VMmanager", ()), care=Care(hypervisor=True)))
     s = core.state
     s.mode, s.elected.master, s.role.acting = Mode.RUNNING, ME, True

@@ -1,4 +1,4 @@
-"""When the result of a fence agent counts while corosync still sees the node, and what a node repeats after lost messages."""
+"""Tests fence agent results for a node that is still in the ring, and what a node resends after messages were lost."""
 
 from dataclasses import replace
 
@@ -123,7 +123,7 @@ def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> N
 
 
 def test_whatever_falls_due_is_considered() -> None:
-    """When the time of one VM had passed and that of another VM came, the master mistook the second time for the first."""
+    """Regression: when the retry times of two VMs expired in turn, the master saw no change and skipped the second retry."""
     s = acting().state
     first, second = VmName("x"), VmName("y")
     s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}

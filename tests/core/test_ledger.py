@@ -1,4 +1,4 @@
-"""The ledger: rows, sums of changes, and changes that are not allowed."""
+"""The ledger: its rows, the merging of changes, and the rejection of invalid changes."""
 
 import pytest
 from hypothesis import given
@@ -22,7 +22,7 @@ proven = st.builds(Proven, nodes, st.sampled_from(["x", "y"]), st.sampled_from(P
 
 @st.composite
 def changes(draw: st.DrawFn) -> Rows:
-    """Draw a change like those of the master: no row is both written and removed."""
+    """Generate a ledger change that a master could make: no row is both written and removed."""
     written = draw(st.lists(placed, max_size=3, unique_by=lambda each: each.vm.name))
     proofs = draw(st.lists(proven, max_size=3, unique_by=lambda each: each.node))
     left = {"a", "b", "c"} - {each.vm.name for each in written}

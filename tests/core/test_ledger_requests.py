@@ -1,4 +1,4 @@
-"""When `panic` and `fence --confirm` are answered."""
+"""Tests when the operator gets a reply to `panic` and `fence --confirm`."""
 
 from dataclasses import replace
 

@@ -17,12 +17,12 @@ from corolistener.wire import ring as wire
 MASTER = NodeId(1)
 RING = RingId(8, MASTER)
 HEAD = 4
-"""Bytes before the fields of a message: magic, version, type."""
+"""The size of a message header in bytes: magic, version and type."""
 COLOUR_SINCE = 2
 
 
 def row(s: State) -> tuple[str, ...]:
-    """Write a row as a master does: its colour exists since level 2."""
+    """Return an example row as a master would write it. Its colour field requires protocol level 2."""
     return ("web", "green") if s.group.level >= COLOUR_SINCE else ("web",)
 
 

@@ -1,4 +1,4 @@
-"""Elections: all members agree at the same position in the message order, and a new master makes old verdicts void."""
+"""Elections: all members agree at the same position in the message order, and a new master voids pending readmissions."""
 
 from dataclasses import replace
 
@@ -16,9 +16,11 @@ REPLICA, THIRD = OTHER, NodeId(3)
 
 
 def test_an_election_that_another_one_follows_at_once_is_settled_in_one_go() -> None:
-    """The election accepts a file edited by hand only from the master. When the master changes, this node becomes eligible,
-    because the former master no longer counts as a replica. Members run elections at different moments, so two separate
-    elections would make them disagree for a time.
+    """If one election result triggers another election, both are completed in the same step.
+
+    A hand-edited file is tolerated only on the current master. Once that master is replaced, it no longer counts as a database
+    replica, so this node, which has no replica, becomes eligible. Members run elections at different moments, so two separate
+    elections would make them disagree temporarily.
     """
     s = acting().state
     s.elected.database, s.elected.master, s.role.acting = True, REPLICA, False
@@ -68,7 +70,7 @@ def test_nobody_is_admitted_while_an_agent_is_at_work_on_it() -> None:
 
 
 def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -> None:
-    """The node loses corosync, so for a moment there is no master. A node that takes over from it is not the first master."""
+    """The cluster's first master keeps that status if it briefly loses corosync. A node that takes over does not inherit it."""
     s = acting().state
     s.elected.starting, s.elected.master, s.role.acting = True, None, False
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
@@ -83,7 +85,7 @@ def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -
 
 
 def test_a_start_goes_on_while_no_master_can_act() -> None:
-    """A daemon that is alone in a quorate ring is elected, but does not have a majority of the votes."""
+    """The only daemon in a quorate ring is elected but cannot act without a majority, so cluster startup is not finished."""
     s = acting().state
     s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.epoch
     s.quorum.votes, s.quorum.needed = {ME: 1, OTHER: 1, THIRD: 1}, 3

@@ -1,4 +1,4 @@
-"""How a move ends: by reports of both nodes that know its row, or by proofs. docs/safety.md, "Moves"."""
+"""Tests how a VM move ends: with up-to-date reports from both nodes, or with a proof (docs/safety.md, "Moves")."""
 
 from dataclasses import replace
 
@@ -25,7 +25,7 @@ RUNNING, SUSPENDED = VmState.RUNNING, VmState.SUSPENDED
 
 
 def line(row: Placed, **inventories: Inventory) -> State:
-    """Return a view of three nodes. The row changed at index 6, and every node knew that when it last reported."""
+    """Return the state of a three-node view. The VM's row changed at index 6, and all nodes have reported since that change."""
     file = ConfigId(1, "sha")
     s = Core(Config(HERE, "boot", "run-1", Cluster(file, "VMmanager", ()))).state
     s.group.ring, s.group.ring_nodes, s.group.members, s.group.joined = RingId(8, HERE), NODES, NODES, True

@@ -1,4 +1,4 @@
-"""Tests for conditions of the core whose change (`scripts/mutate`) only random runs detected before."""
+"""Tests for mutants of the core (`scripts/mutate`) that previously only random simulations detected."""
 
 from dataclasses import replace
 

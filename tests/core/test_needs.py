@@ -1,4 +1,4 @@
-"""What a VM's definition needs from a node: no plan, order or drain gives the VM to a node that lacks it."""
+"""Tests that no plan, operator request or drain places a VM on a node that lacks something the VM's definition needs."""
 
 from dataclasses import replace
 
@@ -107,7 +107,7 @@ def test_a_vm_that_fits_nowhere_is_known_before_its_node_is_lost() -> None:
 
 
 def test_a_live_migration_takes_along_what_only_its_node_has() -> None:
-    """Firmware variables are never silently new: no other node starts the VM, but a drain moves it."""
+    """A VM's firmware variables must never be reset silently. So no other node restarts the VM, but a drain can migrate it."""
     teller = cluster("vm create web needs=its:variables on n3", "settle")
     assert refusals(state(teller), N3) == (Refusal(Obstacle.NEED, 2, "its variables"),)
     assert what_if(state(teller), [N3], drained=True).owed == ()
@@ -120,7 +120,7 @@ def test_a_live_migration_takes_along_what_only_its_node_has() -> None:
 
 @pytest.mark.parametrize("home_lacks", [False, True])
 def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -> None:
-    """If even the VM's own node reports that it lacks the feature, such reports mean nothing."""
+    """Reports of a missing CPU feature are ignored if the node that is running the VM also reports it as missing."""
     lacks = [f"lacks n{node} cpu-feature:avx2" for node in ((1, 2, 3) if home_lacks else (1, 2))]
     s = state(cluster(*lacks, "vm create web on n3", "settle"))
     row = s.replica.ledger.placements[WEB]

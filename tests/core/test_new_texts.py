@@ -1,4 +1,4 @@
-"""A member acknowledges the row of a new VM only when it has the VM's definition, or after a limit."""
+"""A member acknowledges the row of a new VM only when it has the VM's definition, or after a timeout."""
 
 from dataclasses import replace
 
@@ -17,7 +17,7 @@ NEW = replace(ROW, vm=replace(ROW.vm, name=VmName("new"), uuid="uuid-of-new", de
 
 @pytest.fixture
 def s() -> State:
-    """A member that has just applied the row of a new VM."""
+    """Return the state of a member that has just applied the ledger row of a new VM."""
     s = acting().state
     s.replica.open = True
     assert s.elected.master is not None

@@ -1,4 +1,4 @@
-"""What a hypervisor refuses: migrations that cannot begin, starts that no retry can help, and memories that it has saved."""
+"""Tests for hypervisor restrictions: VMs that cannot migrate, starts that fail permanently, and VMs with saved memory."""
 
 from dataclasses import replace
 
@@ -28,7 +28,7 @@ SNAPSHOTS = "it has 2 snapshots"
 
 
 def asked(s: State, order: Order) -> tuple[Rows, Granted | Refused]:
-    """Return the ledger change of a request, and its answer."""
+    """Submit an operator request, and return the resulting ledger change and the reply."""
     s.requests.queue.append((HERE, Ordered(7, order, "root")))
     rows = orders.next_rows(s)
     sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
@@ -120,7 +120,7 @@ def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> No
     ],
 )
 def test_a_vm_that_must_stay_has_one_reason_everywhere(report: Report, told: str, planned: tuple[str, ...]) -> None:
-    """A VM with which the hypervisor is busy moves soon, so no plan shows that as an obstacle."""
+    """Plans, move requests and drains agree on why a VM cannot move. Plans omit hypervisor jobs, because these finish soon."""
     s = line(HOME, source=has(report))
     found = [why.subject for each in inputs.what_if(s, [SOURCE], drained=True).owed for why in each.refusals]
     assert [why.startswith(wanted) for why, wanted in zip(found, planned, strict=True)] == [True] * len(planned)

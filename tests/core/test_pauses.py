@@ -1,4 +1,4 @@
-"""The reason of a pause decides what happens to the VM (safety.md, rule 11)."""
+"""The cause of a pause determines what happens to the VM (safety.md, rule 11)."""
 
 from dataclasses import replace
 
@@ -63,7 +63,8 @@ def test_its_users_pause_is_kept_labelled_and_told() -> None:
 
 
 def test_the_first_word_after_a_resumption_may_be_older_than_that() -> None:
-    """An older list can show the VM as suspended. That is not a pause by its user, so the node resumes the VM once more."""
+    """A stale VM list may show a resumed VM as suspended. The node does not treat that as a user's pause and
+    resumes it again."""
     instances, instance = made(SUSPENDED)
     done(instance, Operation.RESUME)
     paused(instances)
@@ -145,7 +146,7 @@ def test_what_the_hypervisor_is_busy_with_is_left_alone_but_is_not_quiet(pause: 
     assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
 
 
-# -- troubles
+# -- pauses caused by failures
 
 
 def test_a_resumption_that_does_not_hold_waits_longer_each_time() -> None:

@@ -1,4 +1,4 @@
-"""The planner against its rules: a table of cases, a slow reference planner, and properties that hold for any cluster."""
+"""Tests the planner with a table of cases, a slow reference planner, and properties that must hold for any cluster."""
 
 import re
 from collections import Counter
@@ -19,7 +19,7 @@ from corolistener.ids import NodeId, VmName
 TABLE = Path(__file__).parent.parent / "tables" / "relocation.txt"
 Case = tuple[list[Capacity], list[Placement], list[Vm]]
 
-# ---- the table
+# ---- table of cases
 
 
 def _words(text: str) -> frozenset[str]:
@@ -126,7 +126,7 @@ def test_table(given: str, wanted: str) -> None:
     assert "\n".join(_shown(result) + (_rounds(result.placements, parallel) if parallel else [])) == wanted
 
 
-# ---- any cluster
+# ---- properties of any cluster
 
 NODES = [NodeId(number) for number in range(1, 7)]
 GROUPS = st.frozensets(st.sampled_from("ghi"), max_size=1) | st.frozensets(st.sampled_from("ghi"))
@@ -138,7 +138,7 @@ MANY = settings(FEW, max_examples=100)
 
 @st.composite
 def vms(draw: st.DrawFn, names: Sequence[str]) -> list[Vm]:
-    """Draw VMs whose constraints conflict with each other."""
+    """Generate VMs whose constraints conflict with each other."""
     some = draw(st.lists(st.sampled_from(names), unique=True))
     return [
         Vm(
@@ -159,7 +159,7 @@ def vms(draw: st.DrawFn, names: Sequence[str]) -> list[Vm]:
 
 @st.composite
 def cases(draw: st.DrawFn) -> Case:
-    """Draw a cluster. Some VMs run on a node that is not a member, some on two nodes."""
+    """Generate a cluster. Some VMs run on a node that is not a member, some on two nodes."""
     members = draw(st.lists(st.sampled_from(NODES), unique=True))
     nodes = [
         Capacity(
@@ -362,7 +362,7 @@ def test_what_could_start_a_vm_twice_is_refused(nodes: list[int], running: list[
         )
 
 
-# ---- what may start
+# ---- which VMs may start
 
 PLACED = st.builds(lambda some, where: [Placement(vm, node) for vm, node in zip(some, where, strict=False)], vms("abcdefghijk"),
                    st.lists(st.sampled_from(NODES[:2]), min_size=11, max_size=11))  # fmt: skip
@@ -371,7 +371,7 @@ PLACED = st.builds(lambda some, where: [Placement(vm, node) for vm, node in zip(
 @FEW
 @given(PLACED, st.integers(0, 4), st.integers(1, 3), st.randoms(use_true_random=False))
 def test_due(placed: list[Placement], begun: int, parallel: int, dice) -> None:
-    """Starts only the lowest `start_order`, most urgent VMs first, with a limit per node. Input order is ignored."""
+    """Only VMs with the lowest `start_order` start, most urgent first, up to a limit per node. Input order does not matter."""
     starting = placed[:begun]
     found = due(placed, starting, parallel)
     assert found == due(dice.sample(placed, len(placed)), dice.sample(starting, len(starting)), parallel)

@@ -1,4 +1,4 @@
-"""A changed corosync.conf is checked before it is offered: which nodes the change may remove."""
+"""Tests the checks on a changed corosync.conf before it is offered, such as which nodes the change may remove."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,7 +25,7 @@ WITHOUT = Outcome(Result.DONE, cluster=Cluster(NEW, "VMmanager", (NodeEntry(ME),
 
 
 def rewriting(change: Change = REMOVAL) -> State:
-    """Return a state in which node 3 is lost, VM a may run there, and an operator at node 2 requests another file."""
+    """Return a state in which node 3 is lost and may still run VM `a`, and an operator on node 2 requests `change`."""
     s = Core(Config(ME, "boot", "run-1", Cluster(OLD, "VMmanager", ()))).state
     s.group.ring_nodes = s.group.members = (ME, OTHER)
     s.group.peers = {node: Peer(f"boot-{node}", f"run-{node}", OLD) for node in (ME, OTHER)}
@@ -134,7 +134,8 @@ def test_one_vote_to_spare_or_none(wanted: Outcome, two_node: bool, casts: int, 
 
 
 def test_one_of_two_nodes_may_change_the_file_alone() -> None:
-    """With `two_node`, one vote is enough. That ends when a third node counts: then the dead one must be replaced first."""
+    """With `two_node`, one node alone may change the file. Adding a third node ends this: the dead node must
+    be replaced first."""
     s = rewriting()
     s.in_force.nodes, s.quorum.two_node, s.group.members, s.group.ring_nodes = (
         (NodeEntry(ME), NodeEntry(OTHER)),

@@ -50,7 +50,7 @@ class Group:
         return bool(self.says(node, pid, Heartbeat(RING, 1)))
 
     def begun(self) -> "Group":
-        """Let this daemon and the daemon of the other node join and send Hello."""
+        """Join the local daemon and the other node's daemon to the group, and deliver their Hellos."""
         self.joins((ME, OWN))
         self.joins((OTHER, DAEMON))
         self.says(ME, OWN, hello(OWN))
@@ -195,8 +195,11 @@ def test_without_corosync_nothing_is_known(group: Group) -> None:
     ],
 )
 def test_what_was_committed_before_the_first_hello_counts_with_it(speaks: int, again: bool, counts: bool) -> None:
-    """The other members handled the commit before they sent Hello. Without it, this node would join them with an older file
-    (seed 4367). If the group changes once more, all its Hellos are newer than the commit."""
+    """A configuration commit that arrives before its sender's first Hello is applied together with that Hello.
+
+    The other members have already applied the commit, so this node would otherwise join with an older file (seed 4367). If the
+    group changes again first, the commit is dropped, because all later Hellos already reflect it.
+    """
     group = Group()
     group.joins((ME, OWN))
     group.joins((OTHER, DAEMON), (OTHER, STRANGER))
@@ -211,7 +214,8 @@ def test_what_was_committed_before_the_first_hello_counts_with_it(speaks: int, a
 
 @pytest.mark.parametrize("spoke", [False, True])
 def test_whom_a_daemon_declared_absent_before_its_first_hello_is_absent_if_it_has_not_spoken_since(spoke: bool) -> None:
-    """The other members form their view without the absent node (seed 30220)."""
+    """An `Absent` that precedes its sender's first Hello still applies: the other members exclude that node
+    too (seed 30220)."""
     third, absent = NodeId(7), Absent(RingId(4, ME), NodeId(7))
     group = Group()
     group.joins((ME, OWN))
@@ -225,7 +229,8 @@ def test_whom_a_daemon_declared_absent_before_its_first_hello_is_absent_if_it_ha
 
 
 def test_what_was_committed_before_the_first_hello_still_counts_when_a_process_ends_beside_a_known_daemon() -> None:
-    """The other members have not noticed that end, so they still form the next view with the commit."""
+    """A buffered commit is kept when a non-daemon process exits: the other members ignore that exit and still
+    use the commit."""
     third, committed = NodeId(7), Committed(ConfigId(2, "b"), ConfigId(1, "a"), ())
     group = Group()
     group.joins((third, 71), (third, 72))

@@ -1,4 +1,4 @@
-"""The sum of all votes, and which nodes are a majority of them."""
+"""Tests how the total number of votes is computed, and which sets of nodes have a majority."""
 
 from dataclasses import replace
 from itertools import combinations
@@ -44,7 +44,7 @@ def test_a_node_that_only_the_ledger_knows_counts() -> None:
 
 
 def test_nodes_that_were_added_are_no_majority_without_one_of_those_that_the_ledger_knew() -> None:
-    """A majority of the nodes that the ledger knows now is not enough while its former set of nodes may still count."""
+    """After nodes are added, a quorum also needs a majority of the ledger's previous nodes until the addition is committed."""
     listed, known = wholes([FIVE], [frozenset((N1, N2, N3))], {}, 0)
     assert listed.kept({N3, N4, N5})
     assert not known.kept({N3, N4, N5})
@@ -53,7 +53,7 @@ def test_nodes_that_were_added_are_no_majority_without_one_of_those_that_the_led
 
 
 def test_one_node_that_the_ledger_does_not_know_changes_nothing() -> None:
-    """A new third node may replace a lost one: every majority of the three nodes has a node in common with both old nodes."""
+    """A new third node may replace a lost node, because any two of the three nodes include one of the two old nodes."""
     for count in (2, 3, 4):
         assert len(wholes([FIVE[: count + 1]], [frozenset(entry.id for entry in FIVE[:count])], {}, 0)) == 1
     assert len(wholes([FIVE[:3]], [frozenset((N1, N2))], {}, 2)) == 2, "with the device the third node is a majority"

@@ -1,4 +1,4 @@
-"""Facts: each has modules that handle it, and no caller drops the facts that a function yields."""
+"""Tests that every fact has a handler, and that no caller discards the facts that a function yields."""
 
 import ast
 from pathlib import Path

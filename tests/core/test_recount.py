@@ -33,14 +33,16 @@ ALL = (N1, N2, N3)
     ],
 )
 def test_what_is_too_much(needed: int, own: int, here: tuple[NodeId, ...], device: int, wrong: bool) -> None:
-    """More than a majority of the votes that this corosync expects, and of the votes that are present, including the device's.
-    If its number of expected votes is unknown (0), the result is False."""
+    """votequorum's threshold is too high if it exceeds both a majority of the expected votes and a majority of those present.
+
+    The votes present include the quorum device. If the local corosync's expected votes are unknown (0), the result is False.
+    """
     quorum = Quorum(RING, needed=needed, own=own, device=device, votes=dict.fromkeys(ALL, 1))
     assert recount.asks_too_much(quorum, here) == wrong
 
 
 def stuck() -> State:
-    """Return three nodes on a ring whose votequorum needs four of three votes."""
+    """Return the state of a three-node ring in which votequorum requires four votes although only three exist."""
     s = Core(Config(N1, "boot", "run-1", Cluster(ConfigId(1), "VMmanager", ()))).state
     s.group.ring, s.group.ring_nodes = RING, ALL
     s.quorum = Quorum(RING, needed=4, own=3, votes=dict.fromkeys(ALL, 1))
@@ -66,7 +68,7 @@ def test_it_is_told_when_announcements_have_had_their_time_and_again_if_that_did
     assert due == 100 + recount.ARRIVES_MS
     assert [each.votes for each in told(s, due) if isinstance(each, TellExpected)] == [3]
     assert told(s, due + recount.ARRIVES_MS - 1) == []
-    heard(s, False, due)  # an event without news
+    heard(s, False, due)  # a repeated event that changes nothing
     assert len(told(s, due + recount.ARRIVES_MS)) == 1
     assert told(s, 100 + recount.WATCHED_MS) == []
     assert recount.deadline(s) is None

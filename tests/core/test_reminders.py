@@ -1,4 +1,4 @@
-"""Every minute the master logs which VMs wait, with one line for each reason."""
+"""Every minute the master logs which VMs are waiting to run, with one line for each reason."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def told(core: Core, at: int) -> list[Note]:
 
 
 def frozen(vms: int) -> Teller:
-    """Let VMs be started by hand on a second node, and lose the node on which they are placed."""
+    """Return a cluster in which VMs were started by hand on a second node, and the node they are placed on is lost."""
     names = " ".join(f"v{number}" for number in range(1, vms + 1))
     teller = Teller()
     start = [f"vm create {names} on n3 memory=1G", "settle", f"vm start {names} on n2", "advance 5s", "kill n3", "advance 5s"]
@@ -65,7 +65,7 @@ def test_a_definition_that_cannot_be_kept_is_reported_to_all() -> None:
 
 @pytest.mark.parametrize("before", [[], ["vm create a on n2", "settle", "vm stop a", "settle"]], ids=["new", "shut-down"])
 def test_a_vm_that_is_started_without_a_lease_is_told_until_it_is_adopted(before: list[str]) -> None:
-    """The node suspends the VM, and the label that it writes is lost."""
+    """A VM started without a lease is suspended, and writing its label fails. It is logged as waiting until it is adopted."""
     teller = Teller()
     teller.play(["nodes 3", "vms boots=never watchdog=off", "boot", "settle", *before, "kill n1", "kill n3", "advance 10s"])
     starts = "vm start a on n2" if before else "vm create a on n2"

@@ -37,7 +37,7 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
 
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, 9), st.booleans()), max_size=12), st.integers(1, 5))
 def test_stable_is_what_a_majority_has_on_disk(said: list[tuple[int, int, bool]], expected: int) -> None:
-    """Committed is the highest index that a majority has on disk. Reports from another term do not count."""
+    """The committed index is the highest index that a majority has on disk. Reports from another term do not count."""
     s = acting().state
     s.replica.open, s.replica.version, s.replica.committed = True, replace(VERSION, opener="us"), -1
     s.replica.acks.clear()

@@ -1,4 +1,4 @@
-"""Rules about moving, frozen and unreported VMs, each found by a reader of the code before a cluster found it."""
+"""Regression tests for bugs found in code review, concerning moving, frozen and unreported VMs."""
 
 from dataclasses import replace
 
@@ -19,14 +19,15 @@ ROOM = Capacity(ME, 1 << 20, 8)
 
 
 def reporting(s: State, **inventories: Inventory) -> None:
-    """Let the members `me` and `other` report these inventories, with the present version of the ledger."""
+    """Make the members `me` and `other` report these inventories at the current ledger version."""
     for name, inventory in inventories.items():
         node = {"me": ME, "other": OTHER}[name]
         s.group.peers[node] = replace(s.group.peers[node], inventory=replace(inventory, complete=True, at=VERSION))
 
 
 def test_a_moving_vm_does_not_follow_its_user_before_its_nodes_were_asked_again() -> None:
-    """The migration may still complete on a node that reported no instance. Then the VM would run there and here."""
+    """A migration may still complete on a node that reported no instance. Without new reports, the VM could run
+    on two nodes."""
     moving = replace(ROW, node=OTHER, to=OTHER, frozen="was started by hand on node 1")
     s = acting(moving).state
     s.group.peers[ME] = replace(s.group.peers[ME], capacity=ROOM)
@@ -56,7 +57,8 @@ def test_each_move_confirms_its_own_end() -> None:
 
 
 def test_only_the_old_node_changes_the_policy_of_a_moving_vm() -> None:
-    """Both nodes report the VM. If both changed the row, each change would cause the next one."""
+    """During a move both nodes report the VM. If both reports updated the ledger row, it would change back
+    and forth forever."""
     moving = replace(ROW, node=ME, to=OTHER)
     report = Report(replace(A, cpus=7, definition="d"), VmState.RUNNING)
     assert adoption._reported(moving, OTHER, report, begins=True) == moving
@@ -78,7 +80,7 @@ def test_a_member_without_a_hypervisor_has_no_instances_unless_the_ledger_has_so
 
 
 def test_a_node_that_was_removed_and_added_again_has_no_old_proof_on_disk() -> None:
-    """The disk was busy, so several changes are written together."""
+    """The removal and the re-addition of a node are merged into one write, as happens when the disk is busy."""
     node, known = NodeId(3), Known(NodeId(3), "boot", 1, 1)
     removed, added = Rows(dismissed=(node,)), Rows(known=(known,))
     disk = Ledger()

@@ -88,7 +88,8 @@ def test_time_proves_nothing_about_a_node_that_was_lost_without_its_daemon() -> 
 
 
 def test_who_is_declared_absent_in_a_round_is_unattended_if_it_may_be_serving() -> None:
-    """The Hellos of this round are older than the declaration, so the end of the round must not discard it."""
+    """A node is declared absent after the Hellos were sent. Forming the view from those Hellos must not
+    undo the declaration."""
     s = acting().state
     s.group.open, s.holders.possible = True, {N2: None}
     for node in (N2, N3):

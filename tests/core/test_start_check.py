@@ -1,4 +1,4 @@
-"""Which VM may start on which node: the cores of a virtual cluster answer in the situations that the rule covers."""
+"""Tests the check that decides whether a VM may start on a node, using the cores of a simulated cluster."""
 
 from corolistener.core.machine import Core
 from corolistener.core.vms.instance import Operation
@@ -23,7 +23,7 @@ def objection(teller: Teller, node: int, name: str = A, uuid: str = "", sharing:
 
 
 def until(teller: Teller, so: object, most_ms: int = 60_000) -> None:
-    """Let time pass in steps of 1 ms until the condition is true."""
+    """Advance the simulated time in steps of 1 ms until the condition is true."""
     for _ in range(most_ms):
         if so():  # type: ignore[operator]
             return
@@ -76,7 +76,7 @@ def test_frozen() -> None:
 
 
 def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:
-    """A start in progress may go on: the row was committed when it was requested, and a later change must not stop it."""
+    """An uncommitted placement blocks new starts, but not a start that began while the placement was still committed."""
     teller = cluster("vm create a on n1", "settle", "vm stop a", "advance 5s", "order n1 start a")
     state = core(teller, 1).state
 

@@ -1,4 +1,4 @@
-"""Fence agents wait for nodes that no member has seen since the cluster started: core/fencing/start_grace."""
+"""Fencing is delayed for nodes that no member has seen since the cluster started (core/fencing/start_grace)."""
 
 from dataclasses import replace
 

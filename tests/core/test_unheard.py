@@ -1,4 +1,4 @@
-"""Instances that no other node knows: when their memory is up to date, and which of them a leaving node destroys."""
+"""Instances unknown to other nodes: when their memory is up to date, and which of them a leaving node destroys."""
 
 from dataclasses import replace
 
@@ -33,7 +33,7 @@ ELSEWHERE = replace(ROW, node=OTHER)
     ],
 )
 def test_its_memory_is_up_to_date(row: Placed | None, generation: int, fresh: int, expected: int) -> None:
-    """Memory is up to date while no other node knows the instance, then in its placement here, unless the VM is frozen."""
+    """An instance's memory is up to date while other nodes do not know of it, and stays so once placed here, unless frozen."""
     instance = Instance(A, VmState.SUSPENDED, generation=generation, fresh=fresh)
     assert rogues.up_to_date(acting().state, instance, row) == expected
 
@@ -59,7 +59,10 @@ def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> 
 
 
 def test_who_leaves_destroys_only_what_others_will_start() -> None:
-    """The placement must be committed. Until then the node stays (seed 44512 of two to five nodes with eight VMs)."""
+    """A leaving node destroys an instance only after its placement is committed, and stays in the cluster until then.
+
+    Found by the simulator: seed 44512, with two to five nodes and eight VMs.
+    """
     s = acting(ROW).state
     instance = s.instances.vms[A.name] = Instance(A, VmState.SUSPENDED, generation=ROW.generation)
     s.mode = Mode.LEAVING

@@ -1,4 +1,4 @@
-"""VMs that no ledger knows: how long they may run without a lease, and when the node reports them (safety.md, rule 13)."""
+"""VMs that are in no ledger: how long they may run without a lease, and when the node reports them (safety.md, rule 13)."""
 
 from dataclasses import replace
 
@@ -42,7 +42,10 @@ def test_from_its_first_lease_on_a_process_runs_nothing_without_one() -> None:
 
 
 def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
-    """Rule 9. The other VM ran here while this node could not know which VM the name belongs to."""
+    """The shutdown and crashes of a different VM with the same name do not carry over to the ledger's VM (safety.md, rule 9).
+
+    The other VM ran here before this node could know which of the two VMs owns the name.
+    """
     s = acting(replace(ROW, vm=replace(A, uuid="ours"))).state
     instance = s.instances.vms[A.name] = Instance(Vm(A.name, 1, uuid="theirs"), ended=True, exhausted=4, crashes=2)
     rogues.judge(s, sure=True)

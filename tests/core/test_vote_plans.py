@@ -1,4 +1,4 @@
-"""Changes of votes keep rule 3: majorities before and after each step share a node, and the members are a majority of both."""
+"""Vote changes obey safety.md, rule 3: majorities before and after each step overlap, and the members keep a majority."""
 
 import contextlib
 import itertools

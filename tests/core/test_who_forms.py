@@ -1,4 +1,4 @@
-"""The view formed from Hellos: left-behind and quarantined nodes, the agreed file, and possible holders of the service."""
+"""The view formed from Hellos: outdated and quarantined nodes, the agreed file, and possible holders of the service."""
 
 from dataclasses import replace
 from itertools import permutations
@@ -27,7 +27,8 @@ BASE = Hello(RING, (NodeId(1), NodeId(2), NodeId(3)), "boot", "run", Epoch(12, 1
 
 
 def hellos(**changed: Hello) -> dict[NodeId, Hello]:
-    """Return three Hellos of nodes that never separated. `n1`, `n2` and `n3` replace single Hellos."""
+    """Return the Hellos of three nodes that were never partitioned. The arguments `n1`, `n2` and `n3`
+    override single Hellos."""
     return {NodeId(n): changed.get(f"n{n}", BASE) for n in (1, 2, 3)}
 
 
@@ -62,7 +63,7 @@ def test_the_step_rises_within_a_ring(step: int) -> None:
     ],
 )
 def test_a_start_goes_on_until_one_of_a_line_says_that_it_is_over(others: tuple[Hello, ...], starting: bool) -> None:
-    """A restarted daemon does not know whether the start is over. A daemon that was in a view before knows it."""
+    """A restarted daemon cannot know whether cluster startup is finished. Only a daemon that was already in a view knows."""
     anew = replace(BASE, epoch=Epoch(), starting=False)
     assert form({NodeId(n): each for n, each in enumerate((anew, *others), 1)}, RING).starting == starting
 
@@ -111,7 +112,8 @@ def test_whose_daemon_was_restarted_was_not_left_behind() -> None:
 def test_who_was_of_the_newest_line_all_the_time_was_not_left_behind(
     mine: tuple[NodeId, ...], theirs: tuple[NodeId, ...], lease_expired: bool, shut_out: bool
 ) -> None:
-    """Its Hello may have an older epoch: a new process does not know the votes yet, or the view made a step meanwhile."""
+    """A node that never left the view may send an older epoch: its new daemon lacks the vote counts, or the
+    epoch has advanced."""
     late = replace(BASE, epoch=Epoch(), holding=True, lease_expired=lease_expired, view=mine)
     others = replace(BASE, view=theirs)
     assert disallowed(hellos(n1=replace(BASE, view=VIEW), n2=others, n3=late)) == (nodes(3) if shut_out else nodes())
@@ -197,7 +199,7 @@ def test_the_newest_file_that_came_into_force_while_hellos_are_said_counts() -> 
 
 
 def seen_by_two() -> tuple[Group, Group]:
-    """Return two nodes in a ring that lost a node, before any Hello. Only node 1 has a view that continues in this ring."""
+    """Return the `Group` of two nodes just after their ring lost a node, before any Hello. Only node 1 still has a view."""
     seen = Group(NodeId(1)), Group(NodeId(2))
     for group in seen:
         group.group_changed(GroupChanged(BASE.members, BASE.members), NOW)
@@ -211,7 +213,10 @@ def seen_by_two() -> tuple[Group, Group]:
 
 
 def test_what_was_committed_before_the_first_hello_counts_for_all_of_them() -> None:
-    """Node 1 sent its Hello before it got the commit. The Hello opens a round there; on node 2 the round is already open."""
+    """Both nodes apply a commit that precedes the first Hello, although only node 2 had begun the state exchange by then.
+
+    Node 1 sent its Hello before it received the commit, and begins the state exchange only when that Hello is delivered.
+    """
     found = []
     for group in seen_by_two():
         group.came_into_force(Committed(NEW, OLD, TABLE))

@@ -42,7 +42,7 @@ def hello(ledger: Version, *heard: tuple[Version, NodeId], doubted: bool = False
     ],
 )
 def test_who_is_doubted(hellos: dict[NodeId, Hello], nodes: set[NodeId]) -> None:
-    """A node without a ledger is no witness anyway, so it is not reported as outdated."""
+    """A node without a ledger is not a witness anyway, so it is not reported as outdated."""
     assert set(doubted(hellos)) == nodes
     assert {node for node, peer in form(hellos, RING).peers.items() if peer.doubt} == nodes
 
@@ -60,7 +60,7 @@ def test_who_is_doubted(hellos: dict[NodeId, Hello], nodes: set[NodeId]) -> None
     ],
 )
 def test_who_is_a_stranger(owners: tuple[str, ...], aliens: tuple[NodeId, ...]) -> None:
-    """A ledger of another cluster is no witness, however new it is. If two owners are equally common, neither counts."""
+    """A ledger from another cluster is never a witness, even if it is newer. If two cluster ids are tied, neither counts."""
     nodes = (N1, N2, N3)
     assert tuple(strangers(dict(zip(nodes, owners, strict=True)), owned=True)) == aliens
     hellos = {node: replace(hello(NEW), owner=owner, owned=bool(owner)) for node, owner in zip(nodes, owners, strict=True)}
@@ -68,7 +68,10 @@ def test_who_is_a_stranger(owners: tuple[str, ...], aliens: tuple[NodeId, ...]) 
 
 
 def test_nobody_is_a_stranger_before_a_ledger_has_had_a_change() -> None:
-    """A first term may be forgotten if it reached only few nodes. After one change, a node with another owner is a stranger."""
+    """A different cluster id disqualifies a ledger only after the first ledger change.
+
+    Before that, different ids are normal: a first term that reached only a few nodes may be lost and opened again.
+    """
     owners = {N1: "a", N2: "b", N3: "b"}
     assert strangers(owners, owned=False) == {}
     assert strangers(owners, owned=True) == {N1: "a"}
@@ -90,7 +93,7 @@ def test_an_operators_order_makes_no_stranger_a_witness() -> None:
 
 
 def state(*versions: tuple[Version, str], nodes: int = 3) -> State:
-    """Return a cluster of nodes with one vote each. The first nodes are present and have these versions and doubts."""
+    """Return the state of a cluster with one vote per node. `versions` has each present node's (ledger version, `doubt`)."""
     teller = Teller()
     teller.play([f"nodes {nodes}", "boot", "settle"])
     s = teller.w.daemons[N1].pump.core.state
@@ -131,7 +134,7 @@ def test_peers_of_an_older_program_doubt_nobody() -> None:
 
 
 def test_a_node_that_the_newest_ledger_does_not_know_is_new_and_a_witness() -> None:
-    """Otherwise no cluster could grow from one node to two."""
+    """A new node counts as a witness. Otherwise no cluster could grow from one node to two."""
     s = state((NEW, ""), (NOTHING, ""))
     del s.replica.ledger.known[N2]
     assert witnesses.obstacle(s, replication.enough, replication.told) == ""
@@ -153,7 +156,7 @@ def test_a_node_that_the_newest_ledger_does_not_know_is_new_and_a_witness() -> N
 def test_one_of_two_disks_that_forgot_nothing_is_enough_where_both_nodes_are_here(
     versions: list[tuple[Version, str]], opens: bool
 ) -> None:
-    """Nothing was committed without this disk. If a node is alone, or both disks are empty, a majority must be present."""
+    """In a two-node cluster every commit is on both disks, so one intact ledger is enough. Both nodes must still be present."""
     s = state(*versions, nodes=2)
     s.replica.ledger.known = {node: Known(node, "boot", 5000, 2000) for node in (N1, N2)}
     assert (witnesses.obstacle(s, replication.enough, replication.told) == "") == opens
@@ -163,7 +166,10 @@ FIRST = Version(8, 0, 0, "run")
 
 
 def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_is_here() -> None:
-    """No other node could know more. If the term has a change, or if a node is out of sight, another node could know more."""
+    """If all nodes are present and the ledger was never modified, it opens even though only one node stored the first term.
+
+    If the ledger was modified or a node is absent, newer data may exist, so a majority of witnesses is required.
+    """
     versions = ((FIRST, ""), *[(NOTHING, "")] * 4)
     s = state(*versions, nodes=5)
     s.replica.ledger.placements.clear()

@@ -1,1 +1,1 @@
-"""Keeps corosync.conf equal on all members: change requests, the transaction over all members, and this node's own file."""
+"""Keeps corosync.conf identical on all members: change requests, the cluster-wide transaction, and the local file."""

@@ -58,12 +58,12 @@ def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
 
 
 def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
-    """Answer all waiting requests, because quorum was lost."""
+    """Fail all pending change requests, because quorum was lost."""
     s.changes.requests.abandon("quorum-lost", "quorum was lost", s.out)
 
 
 def master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) -> None:
-    """Drop the offer of the former master, and answer all waiting requests."""
+    """Discard the former master's configuration offer, and fail all pending change requests."""
     s.changes.offer = None
     s.changes.requests.abandon("master-changed", "the master has changed", s.out)
 
@@ -109,7 +109,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
 
 
 def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
-    """Return how many votes the file gives to, or takes from, nodes that stay in the list (decisions/0040)."""
+    """Return how many votes the new file adds to or removes from nodes that remain in the nodelist (decisions/0040)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 
@@ -121,8 +121,10 @@ def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
-    """Return the present and the needed votes as fields of an answer, if the loss of one more vote would end the quorum.
-    Otherwise, and in a cluster with only one vote, return ()."""
+    """Return the reply fields `votes` (present) and `needed` if losing one more vote would break quorum.
+
+    Return () if there is a spare vote, or if the cluster has only one vote.
+    """
     here, votes = _least_majority(s, cluster)
     needed = votes // 2 + 1
     return (("votes", str(here)), ("needed", str(needed))) if votes > 1 and here <= needed else ()

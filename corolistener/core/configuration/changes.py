@@ -1,6 +1,6 @@
 """The corosync.conf in force, and the changes to it that are offered, on probation or withdrawn.
 
-This state is updated by delivered messages, so it is equal on all members of a view.
+This state is updated by delivered messages, so it is identical on all members of a view.
 """
 
 from dataclasses import dataclass, field
@@ -71,7 +71,7 @@ class Changes:
     offer: Offer | None = None
     requests: OpenRequests = field(default_factory=lambda: OpenRequests("config log"))
     highest_version: int = 0
-    """The highest configuration version that was ever offered. No other text may get this version."""
+    """The highest configuration version ever offered. This version must not be reused for different content."""
     reload_at: Instant = Instant(0)
     """Earliest time of the next corosync reload for members that run with an older file."""
     withdrawn: WithdrawnFile | None = None
@@ -79,7 +79,7 @@ class Changes:
     rollback: Probation | None = None
     """The change that the next master must roll back."""
     last_rollback: Rollback | None = None
-    """The last rollback. It is only shown to operators, and is lost when the daemon ends."""
+    """The last rollback. It is only shown to operators, and is lost when the daemon exits."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
         """Return whether this file was withdrawn. The cluster must not adopt it from a node that failed to remove it."""

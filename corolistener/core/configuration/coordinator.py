@@ -35,7 +35,7 @@ def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> No
 
 
 def view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
-    """Take the file in force and its nodelist from the formed view."""
+    """Adopt the corosync.conf and the nodelist that the members of the new view have agreed on."""
     s.in_force.file, s.in_force.nodes = fact.formed.agreed, fact.formed.nodes
 
 
@@ -78,7 +78,7 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
         and mine.cluster is not None
         and mine.cluster.id == s.local_file.file
     ):
-        return Probation(mine.cluster.id, mine.base, until)  # the master has the file before it offers it
+        return Probation(mine.cluster.id, mine.base, until)  # the master stores the file before it offers it
     if offer is None or not offer.asked_by or offer.cause == Cause.NODE_EDITED.value or offer.config != s.local_file.file:
         return None
     return None if offer.harmless else Probation(offer.config, offer.base, until)
@@ -181,7 +181,7 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
 
 
 def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
-    """Try again to restore the previous file. After the last retry the withdrawn file is treated like any other file."""
+    """Retry restoring the previous corosync.conf. After the last retry, the withdrawn file is no longer ignored."""
     file = s.changes.withdrawn
     if file is None or now < file.until or s.local_file.file != file.config or s.local_file.busy:
         return
@@ -199,7 +199,10 @@ def _outdated(s: ConfigurationScope) -> bool:
 
 
 def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | None:
-    """Return the file that must replace this node's, or None: the offer, the file in force, or (master only) the newest."""
+    """Return the corosync.conf that must replace the local file, or None.
+
+    The candidates are, in order: the offered file, the file in force, and (on the master only) the newest file of any member.
+    """
     own = s.local_file.file.version
     if s.changes.offer is not None and s.changes.offer.config.version > own:
         return s.changes.offer.config
@@ -241,7 +244,7 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
 def _swap_priorities(s: ConfigurationScope) -> None:
     """After a takeover, give the new master the highest priority, unless its service fails to start."""
     if s.elected.first == s.me:
-        return  # the first election after a start is not a takeover: nodes with a higher priority are only late
+        return  # the first election after cluster startup is not a takeover: higher-priority nodes may still be booting
     if s.duties.service_fails:
         return  # keep the priorities, so that a returning node can become master and try the service
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:

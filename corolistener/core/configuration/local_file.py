@@ -30,9 +30,9 @@ class Meaning(Enum):
     IN_FORCE = "nothing"
     """The master's file is in force, and no member has a newer file or another file of this version."""
     NEXT = "offer it"
-    """The master's file is newer than the file in force, so it becomes the file of all members."""
+    """The master's file is newer than the file in force, so the master distributes it to all members."""
     DIVERGED = "offer it anew"
-    """The master's file becomes the file of all members, but under a new version. Either the versions do not show which file is
+    """The master distributes its file to all members with a new version number. Either the versions do not show which file is
     newer, or this node cannot get the newer file."""
     OUTDATED = "wait"
     """The master's file must be replaced first: the master fetches a newer file, or undoes a withdrawn change."""
@@ -86,7 +86,7 @@ class LocalFile:
     install: Ticket | None = None
     withdraw: Ticket | None = None
     back: tuple[ConfigId, ConfigId] | None = None
-    """The file that is being withdrawn, and the file before it."""
+    """The file that is being withdrawn, and the previous file that must be restored."""
     serve: Ticket | None = None
     serving: ConfigId | None = None
     alone: Ticket | None = None
@@ -129,24 +129,24 @@ class LocalFile:
         return True
 
     def aim(self, target: ConfigId | None, now: Instant) -> None:
-        """Set the file that this node should have; None keeps the present one."""
+        """Set the corosync.conf that this node should fetch; None keeps the current file."""
         if target != self.target:
             self.target, self.failures, self.ask_at = target, 0, now
 
     def ask(self, holders: Iterable[NodeId], now: Instant, out: Out) -> None:
-        """Request the text from a node that has it. The request is repeated until the text has arrived."""
+        """Request the target file from a node that has it. The request is repeated until the file arrives."""
         source = min(holders, default=None)
         if self.target is not None and source is not None and not self.busy and now >= self.ask_at:
             self.ask_at = Instant(now + ASK_AGAIN_MS)
             out.do(Multicast(Wanted(self.target, source)))
 
     def deadline(self) -> list[Instant]:
-        """Return when to request the text again, or to give the file a version that corosync accepts."""
+        """Return the times of the next retries: requesting the target file, and raising the local file's version."""
         asks, stale = self.target is not None and not self.busy, self.running > self.file.version
         return [self.ask_at] * asks + [self.bump_at] * stale
 
     def wanted(self, message: Wanted, out: Out) -> None:
-        """Send the text to a member that requests it. While the text is in flight, further requests need no second copy."""
+        """Send corosync.conf in reply to a member's request. Further requests are ignored while that multicast is in flight."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
             self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
             out.do(ReadConfig(self.serve, self.file))
@@ -158,7 +158,7 @@ class LocalFile:
             self.put(message.config, message.text, out)
 
     def put(self, config: ConfigId, text: bytes, out: Out) -> None:
-        """Write this text. No other write may be in flight."""
+        """Write `text` to the local corosync.conf. No other write may be in flight."""
         self.writing, self.install = config, out.ticket(Owner.LOCAL_FILE)
         out.do(InstallConfig(self.install, config, text))
 
@@ -241,5 +241,5 @@ class LocalFile:
             out.note(NoteCode.EFFECT_FAILED, action="change-alone", why=outcome.why)
 
     def disconnected(self) -> None:
-        """Forget the text in flight: corosync is gone and will not deliver it."""
+        """Stop tracking the file that is being sent: the connection to corosync is lost, so the file will not be delivered."""
         self.serving = None

@@ -60,7 +60,7 @@ class Request:
     asked_by: NodeId = NodeId(0)
     number: int = 0
     harmless: bool = False
-    """The prepared file has the same settings for the ring as the file in force."""
+    """True if the prepared file has the same ring settings as the file in force."""
 
     @property
     def operators(self) -> bool:
@@ -84,7 +84,7 @@ class Transaction:
     cluster: Cluster | None = None
     ticket: Ticket | None = None
     asked: frozenset[NodeId] = frozenset()
-    """The members when the offer was made. The master waits for their answers."""
+    """The nodes that were members when the offer was made. The master waits for their replies."""
     refusals: dict[NodeId, str] = field(default_factory=dict)
     refused: bool = False
     """True if a member reported that its corosync would not start with the offered file. An operator's change is then

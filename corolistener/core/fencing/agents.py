@@ -26,7 +26,8 @@ def proceed(s: FencingScope, now: Instant) -> None:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return when an agent may be used or retried, and when corosync must have confirmed its success."""
+    """Return the fencing deadlines: when a fence agent may run or be retried, and when a fenced node must have
+    left the ring."""
     attempts = s.fencing.attempts.values()
     at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
     at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
@@ -127,6 +128,6 @@ def last_words(s: FencingScope, node: NodeId) -> str:
 
 
 def in_flight(s: FencingScope, node: NodeId) -> bool:
-    """Return whether this node is running a fence agent against `node`. `node` must not be readmitted until the agent ends."""
+    """Return whether this node is running a fence agent against `node`. `node` must not be readmitted until the agent exits."""
     attempt = s.fencing.attempts.get(node)
     return attempt is not None and attempt.ticket is not None

@@ -1,4 +1,4 @@
-"""Eviction: the master ends corosync on a quarantined member that cannot destroy its outdated instances.
+"""Eviction: the master stops corosync on a quarantined member that cannot destroy its outdated instances.
 
 Such a member cannot be readmitted, and it must not be fenced while it is a member. So the VMs that are placed on it would wait
 forever. After the eviction the node counts as lost, and a fence agent, its watchdog or an operator can prove that it runs

@@ -70,7 +70,7 @@ class Fencing:
 
     @property
     def missed(self) -> bool:
-        """True if an absence or evidence is recorded for any node."""
+        """True if any node is recorded as unreachable, or if there is evidence that a node is off."""
         return bool(self.gone or self.evidence)
 
     def request(self, node: NodeId) -> None:
@@ -78,11 +78,11 @@ class Fencing:
         self.requested.add(node)
 
     def stop_waiting(self) -> None:
-        """Forget attempts that wait for a retry, because this node is not master. Agents that run are not stopped."""
+        """Drop the pending fencing retries, because this node is not master. Running fence agents are not stopped."""
         self.attempts = {node: each for node, each in self.attempts.items() if each.ticket is not None}
 
     def reached(self, nodes: Iterable[NodeId]) -> None:
-        """Record which nodes a knet link reaches."""
+        """Record the nodes to which this node has a connected knet link."""
         self.linked = frozenset(nodes)
 
     def returned(self, node: NodeId) -> None:
@@ -110,7 +110,7 @@ def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
 
 
 def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
-    """Return when an observation counts as a proof."""
+    """Return the time at which the evidence `seen` becomes a valid proof that the lost node runs nothing."""
     return Instant(fencing.gone[seen.node] + KINDS[seen.kind].delay_ms(known))
 
 
@@ -124,7 +124,7 @@ def _expected(
     if seen is not None and seen.boot == known.boot and seen.kind in accepted:
         yield believed_at(seen, known, fencing), seen
     if not exclusive:
-        return  # the lost node may have quorum too, so time proves nothing
+        return  # the lost node may have quorum too, so a timeout does not prove that it has stopped its VMs
     for kind, rules in KINDS.items():
         waits = deadline_ms(kind, known, timing)
         if kind in accepted and waits is not None and (node in fencing.alive or not rules.needs_daemon):

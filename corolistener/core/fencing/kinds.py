@@ -8,7 +8,7 @@ from corolistener.core.model.rows import Known
 
 
 class Proof:
-    """A kind of proof. By default it needs an observation, and is valid as soon as the observation is made."""
+    """Base class for the kinds of proof. By default, a proof requires evidence and is valid as soon as the evidence exists."""
 
     kind: ProofKind
     needs_clock = False
@@ -19,12 +19,14 @@ class Proof:
     when the node was lost, and that no VM is moving to the node."""
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
-        """Return how many ms after the loss of a node this proof is valid without an observation; None if never. The lost node
-        uses the same deadline to give up its suspended instances (decisions/0010)."""
+        """Return the timeout (ms) after a node's loss at which this proof becomes valid without any evidence; None if never.
+
+        The lost node uses the same timeout to decide when to destroy its suspended instances (decisions/0010).
+        """
         return None
 
     def delay_ms(self, known: Known) -> int:
-        """Return how many ms must pass after the loss of a node before an observation is a valid proof."""
+        """Return the minimum time (ms) after the loss of a node before evidence of this kind counts as a proof."""
         return 0
 
 

@@ -1,4 +1,4 @@
-"""Proofs about lost nodes, and the obligations of the cluster while a proof is missing."""
+"""Collects proofs that lost nodes run nothing, and tracks the VMs that cannot be restarted until such a proof exists."""
 
 from corolistener.core.fencing import evidence, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
@@ -61,7 +61,8 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
 
 
 def announced(s: FencingScope, node: NodeId) -> Known:
-    """Return the announcement of `node`. If it is not in the ledger, use the local timeouts and an empty boot id."""
+    """Return the boot id and timeouts that `node` announced. If the ledger has none, use local timeouts and an
+    empty boot id."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
 
 
@@ -81,8 +82,10 @@ def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
 
 
 def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
-    """Start the deadlines after which the lost nodes are proven off. A node whose daemon left earlier may be restarting
-    corosync, so fence agents wait for it."""
+    """Start the timeouts after which the lost nodes count as proven to run nothing.
+
+    If a node's daemon left before the node was lost, the node may only be restarting corosync, so fencing is delayed.
+    """
     for node in fact.nodes:
         s.fencing.gone[node] = now
         if node in fact.alive:

@@ -1,12 +1,12 @@
-"""Start of a cluster: fence agents wait for nodes that no member has seen yet, because a slow boot is not a failure.
+"""At cluster startup, fencing is delayed for nodes that no member has seen yet, because a slow boot is not a failure.
 
 `Fencing.met` contains the nodes that some member has seen since the cluster started. The cluster starts when all daemons begin
 without any state about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set from the
 other members. A node is *awaited* if it has VMs in the ledger and is not in `met`. No fence agent is used on it before
 `start_grace_ms` have passed with quorum. Signs of life (its corosync is in the ring, or a knet link to it is connected) restart
-the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is fenced in the end.
+the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is eventually fenced.
 
-Only fence agents wait. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
+Only fencing is delayed. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
 Rule: safety.md, "Rules that attacks on the running system added", 16."""
 
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ LIVES_MOST = 5
 
 
 def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
-    """Start or extend the wait for each node in `owed` that no member has seen. The caller must have a lease."""
+    """Start or extend the startup grace period of each node in `owed` that no member has seen. Requires a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
         if node in fencing.met:
@@ -49,7 +49,7 @@ def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
 
 
 def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
-    """Return for how many ms fence agents still wait for this node; 0 if they do not wait."""
+    """Return the remaining grace period (ms) before `node` may be fenced; 0 if fencing is not delayed."""
     awaited = s.fencing.awaited.get(node)
     if node in s.fencing.met or s.config.timing.start_grace_ms == 0:
         return 0
@@ -59,5 +59,6 @@ def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return when the waits end. Each pass extends the wait for a node that shows signs of life, so these times can change."""
+    """Return when the grace periods expire. These times can change: each pass extends them for nodes that show
+    signs of life."""
     return [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]

@@ -26,11 +26,11 @@ WORK_MOST = 8
 definitions share with the ledger. Without them, the lane would overflow when a node starts with many VMs, or when many nodes
 send definitions at once."""
 WRITE_MOST = 64
-"""Maximum number of new texts that one action writes."""
+"""Maximum number of new definitions that one action writes."""
 
 
 def key_of(text: Definition) -> Key:
-    """Return the key of a text: the VM's name and the SHA-256."""
+    """Return the key of a VM definition: the VM's name and the definition's SHA-256."""
     return text.name, text.definition
 
 
@@ -60,7 +60,7 @@ class DefinitionStore:
     refused: dict[VmName, str] = field(default_factory=dict)
     """Why each VM's definition cannot be stored. If such a VM is on this node, no other node can start it."""
     missing: set[Key] = field(default_factory=set)
-    """Definitions that rows of the ledger name and that this node does not have."""
+    """The definitions that ledger rows refer to but that this node does not have."""
     ask_at: Instant = Instant(0)
     asked: int = 0
 
@@ -70,13 +70,14 @@ class DefinitionStore:
         return written is not None and outcome.result is Result.DONE and self.untold.isdisjoint(written)
 
     def recalled(self, event: DefinitionsListed) -> None:
-        """Load the list of definitions on the disk. They were sent to all members when they were new."""
+        """Load the list of definitions on disk. They need not be sent again: they were multicast when they
+        were first stored."""
         self.have |= set(event.definitions)
         self.missing -= self.have
         self.spread |= set(event.definitions)
 
     def defined(self, event: Defined, out: Out) -> None:
-        """Store and send a definition of this node's hypervisor, if it is new and not too large."""
+        """Store and multicast a VM definition reported by the local hypervisor, if it is new and not too large."""
         key = event.name, event.definition
         if len(event.text) > TEXT_MOST:
             why = f"{len(event.text)} bytes are too many, {TEXT_MOST} at most"
@@ -118,7 +119,7 @@ class DefinitionStore:
         self.missing |= self.absent(keys)
 
     def _work(self, out: Out) -> None:
-        """Write the next texts to the disk. This node's own texts come first, because the other members wait for them."""
+        """Write the next batch of definitions to disk. Local definitions come first, because other members wait for them."""
         if not self.unwritten or self.writing:
             return
         together = [key for key in self.unwritten if key not in self.alone] if self.alone else list(self.unwritten)
@@ -130,12 +131,12 @@ class DefinitionStore:
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
     def lacking(self, message: Lacking, me: NodeId) -> None:
-        """Handle a member's request to this node: send the requested definitions that are on the disk to all."""
+        """If the request is addressed to this node, queue the requested definitions that it has on disk for multicast."""
         if message.of == me:
             self.untold |= self.have & set(message.definitions)
 
     def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, retry_ms: int, out: Out) -> bool:
-        """Handle the end of a write or a read. Return False if the ticket belongs to neither."""
+        """Handle the outcome of writing or reading definitions. Return False if the ticket belongs to another action."""
         if (written := self.writing.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
                 self.have.update(written)
@@ -159,7 +160,7 @@ class DefinitionStore:
         return False
 
     def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
-        """Handle a failed write. A batch is retried at once, text by text, because a single text may be the cause."""
+        """Handle a failed write. A batch is retried immediately, one definition at a time, to isolate a faulty definition."""
         self.alone.update(map(key_of, texts))
         if len(texts) > 1:
             self.unwritten.update({key_of(each): each for each in texts})
@@ -169,7 +170,7 @@ class DefinitionStore:
         out.note(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
     def tell(self, now: Instant, out: Out) -> None:
-        """Read the texts that must be sent, and retry failed writes when they are due."""
+        """Read the definitions that must be sent, and retry failed writes when they are due."""
         if not self.untold and not self.failed:
             return
         ready = sorted((self.untold & self.have) - self.on_its_way - set(self.reading.values()))
@@ -195,7 +196,7 @@ class DefinitionStore:
         out.do(Multicast(Lacking(whom, tuple(missing[:ASK_MOST]))))
 
     def lost(self) -> None:
-        """Mark all texts in flight to be sent again, because they are lost."""
+        """Queue all definitions in flight for resending, because their messages were lost."""
         self.untold |= self.on_its_way
         self.on_its_way.clear()
 

@@ -28,7 +28,7 @@ class Replica:
     changed: dict[VmName, int] = field(default_factory=dict)
     acks: dict[NodeId, Version] = field(default_factory=dict)
     opening: Epoch | None = None
-    """The view in which this node's `Term` is in flight."""
+    """The epoch of the view for which this node has sent a `Term` message that is not delivered yet."""
     proposing: bool = False
     """True while a ledger change that this node sent (`Append`) is in flight."""
     concerned: int = 0
@@ -42,18 +42,18 @@ class Replica:
     doubt: str = ""
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
     trusted: bool = False
-    """An operator has requested to open the ledger with the replicas of the members of this view."""
+    """True if an operator has forced the ledger to open using only the replicas of the current members."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
     """The definitions that unwritten rows refer to."""
     texts_first: bool = False
-    """The unwritten rows wait, because definitions that they name must be written first."""
+    """True if the ledger write is delayed, because the VM definitions that its rows refer to must be written first."""
     new_texts: set[tuple[VmName, str]] = field(default_factory=set)
     """Definitions that the master's ledger changes refer to for the first time. This node may not have their texts yet."""
     texts_until: Instant | None = None
-    """The time until which the unwritten rows wait for `new_texts`."""
+    """The deadline after which ledger rows are written even if the definitions in `new_texts` have not arrived."""
     blank: bool = False
-    """The disk had no ledger when this process started."""
+    """True if there was no ledger on disk when this process started."""
     whole: bool = False
     writing: tuple[Ticket, Version] | None = None
     failures: int = 0

@@ -59,7 +59,7 @@ def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def committed(s: LedgerScope) -> int:
-    """Return the committed index in this term; -1 if not even the term's opening is committed."""
+    """Return the committed index in this term; -1 if the start of the term is not committed yet."""
     return s.replica.committed
 
 
@@ -157,7 +157,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
 
 
 def _announced(s: LedgerScope) -> tuple[Known, ...]:
-    """Return the announcements in this view's Hellos that the ledger does not have."""
+    """Return the node announcements (boot id and timeouts) from this view's Hellos that are not in the ledger yet."""
     found = []
     for node in s.group.present:
         known = s.group.peers[node].known
@@ -167,7 +167,7 @@ def _announced(s: LedgerScope) -> tuple[Known, ...]:
 
 
 def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
-    """Apply the master's change. Return False if it has no effect, because another message came first."""
+    """Apply a ledger change from the master. Return False if it is ignored because an earlier message made it stale."""
     replica = s.replica
     if sender == s.me:
         replica.proposing = False

@@ -36,7 +36,7 @@ from corolistener.ids import Instant, NodeId
 
 NOTHING = Version()
 Enough = Callable[[LedgerScope, Collection[NodeId]], bool]
-"""A condition for a set of nodes: `enough` or `told` of core/ledger/replication."""
+"""A predicate on a set of nodes: one of the majority checks `enough` and `told` in core/ledger/replication."""
 
 
 def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
@@ -92,7 +92,7 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
 
 
 def _begun_only(s: LedgerScope) -> bool:
-    """Return True if all nodes are present and no ledger has ever had a change, only a first term that did not reach all nodes.
+    """Return True if all nodes are present and no ledger was ever modified: at most a first term was stored on some nodes.
     In that case no newer data can exist elsewhere, so a node without a ledger also counts as a witness."""
     present, peers = set(s.group.present), s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
@@ -106,7 +106,8 @@ def _strangers(s: LedgerScope) -> dict[NodeId, str]:
 
 
 def _new(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the member is new to this ledger. `Ledger.known` lists every node that was in a view with the ledger."""
+    """Return True if the member is new: it is missing from `Ledger.known`, which lists all nodes that have
+    shared this ledger."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
 
 

@@ -1,7 +1,8 @@
 """Whether this node can take the duties of a master, and how it reports that to the members (safety.md, rule 17).
 
-The daemon probes directories, device and hook before they are needed. A problem that lasts makes the node ineligible. The node
-becomes eligible again after a much longer time without a problem, so an unstable disk moves the master only once."""
+The daemon checks the required directories, network device and hook before they are needed. A persistent problem makes the
+node ineligible. The node becomes eligible again after a much longer time without a problem, so an unstable disk causes
+only one failover."""
 
 from corolistener.core.fencing import agents
 from corolistener.core.mastership.scope import MastershipScope

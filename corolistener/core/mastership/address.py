@@ -1,4 +1,4 @@
-"""Reactions to events of the cloud IP: other programs or machines removed, added or used it, or its device appeared."""
+"""Handles cloud IP events: another program removed or added the address, another machine uses it, or its device appeared."""
 
 from collections.abc import Iterator
 
@@ -35,7 +35,8 @@ def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame 
 
 
 def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
-    """Yield (device, number of times, ms since the last time) for each device on which other programs recently put the IP."""
+    """Yield (device, count, ms since the last occurrence) for each device to which another program recently added
+    the cloud IP."""
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last

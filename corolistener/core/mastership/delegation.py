@@ -47,7 +47,7 @@ def _owed(s: MastershipScope) -> list[Placed]:
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record how the hook ended. Always return True: only one call is in flight at a time, so the ticket cannot be stale."""
+    """Record the hook's outcome. Always return True: only one call is in flight at a time, so the ticket cannot be stale."""
     s.delegation.ticket = None
     s.delegation.calls += 1
     pause_ms = s.config.timing.pause_ms(s.delegation.calls)

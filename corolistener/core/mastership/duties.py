@@ -1,7 +1,7 @@
-"""The duties of a master: address, database, service lock, service, relocated lock. Each is wanted or not, held or not.
+"""The duties of a master: address, database, service lock, service, relocated lock. Each has a wanted and an actual state.
 
-Duties are level-triggered: only the difference between wanted and held decides the next action. So a lost result, a restart, or
-a new decision during an action needs no special case."""
+Duties are level-triggered: only the difference between these two states determines the next action. So a lost result, a
+restart, or a new decision during an action needs no special case."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -53,7 +53,7 @@ class Duty:
     corrected_at: Instant = Instant(0)
 
     def due(self, wanted: bool, now: Instant) -> bool:
-        """Return whether an action toward `wanted` must start now."""
+        """Return whether an action must start now to take the duty (if `wanted`) or to release it."""
         if self.ticket is not None:
             return self.toward != wanted
         if self.had is wanted:
@@ -95,13 +95,13 @@ class Duty:
 
     @property
     def maybe(self) -> bool:
-        """True if the duty may be held, and no action releases it yet."""
+        """True if this node may hold the duty and has not begun to release it."""
         return self.had is not False and (self.ticket is None or self.toward)
 
     def disturbed(self, given: bool, now: Instant, timing: Timing) -> None:
-        """Record that another program took the duty away from this node, or (if `given`) gave it to this node.
+        """Record that another program removed the duty's resource from this node, or added it (if `given`).
 
-        This is corrected at once, or when the action in flight has ended. See AT_ONCE for repetitions.
+        The change is reverted immediately, or after the action in flight. Repeated changes cause a back-off (see AT_ONCE).
         """
         self.disturbances = self.disturbances + 1 if now < self.corrected_at + CALM_MS else 1
         pauses = min(2 ** max(0, self.disturbances - AT_ONCE) - 1, LONGEST_PAUSE)

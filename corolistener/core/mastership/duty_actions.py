@@ -78,7 +78,7 @@ def letting_go(name: DutyName, ticket: Ticket, reason: Reason, address: CloudAdd
 
 
 def tell(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
-    """Log how an action of this duty ended."""
+    """Log the outcome of an action that takes or releases this duty."""
     if outcome.result is Result.SUPERSEDED:
         return
     if outcome.result is Result.DONE:

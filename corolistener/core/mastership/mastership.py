@@ -40,7 +40,7 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
 
 
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
-    """Take the master from the formed view. If this node is the acting master, it announces the cloud IP again."""
+    """Record the master of the new view. If this node is the acting master, announce the cloud IP again."""
     formed = fact.formed
     s.elected = Elected(formed.database, formed.master, formed.starting, formed.first)
     s.role.verdicts.clear()
@@ -71,7 +71,7 @@ def choose(s: MastershipScope) -> Facts:
         if master == s.elected.master:
             break
         s.elected.master = master
-        if master is not None:  # without a master `first` is kept, because the same node may be elected again
+        if master is not None:  # keep `first` while there is no master: the same node may be elected again
             s.elected.first = master if s.elected.starting or master == s.elected.first else NodeId(0)
         s.role.verdicts.clear()  # members ignore verdicts of the former master that are still in flight
         s.group.step()
@@ -170,7 +170,7 @@ def may_act(s: MastershipScope, now: Instant) -> bool:
 
 
 def act(s: MastershipScope, now: Instant) -> None:
-    """Start or stop acting as master. Leave the adopting mode when it is clear which node is master."""
+    """Start or stop acting as master. Leave the startup mode ADOPTING once the master is known."""
     acting = may_act(s, now)
     if s.mode is Mode.ADOPTING and (acting or _decided(s, now)):
         s.mode = Mode.RUNNING
@@ -185,7 +185,7 @@ def act(s: MastershipScope, now: Instant) -> None:
         s.why_not = Reason.LEAVING
     elif s.lease.valid(now):
         peer = s.group.peers.get(s.me)
-        # If the view continued without this node, it already has a new master: an orderly handover is not possible.
+        # If the cluster continued without this node, it already has a new master: an orderly handover is not possible.
         s.why_not = Reason.DISALLOWED if peer is not None and peer.disallowed else Reason.SUPERSEDED_MASTER
     s.holders.former = s.me
     s.transaction.abandon()
@@ -193,7 +193,7 @@ def act(s: MastershipScope, now: Instant) -> None:
 
 
 def _decided(s: MastershipScope, now: Instant) -> bool:
-    """Return whether the adopting mode can end, because this node is clearly not master or the mode has timed out."""
+    """Return whether the startup mode ADOPTING can end: this node is certainly not master, or the mode has timed out."""
     if s.adopt_until is not None and now >= s.adopt_until:
         return True
     if s.matched and not s.quorum.quorate:
@@ -202,14 +202,17 @@ def _decided(s: MastershipScope, now: Instant) -> bool:
 
 
 def _hands_over(s: MastershipScope, now: Instant) -> bool:
-    """Return whether the next master waits for this node's orderly release. A view that went on without this node does not."""
+    """Return whether this is a planned handover, in which the next master waits for this node to release its duties.
+
+    The next master does not wait if the cluster has already continued without this node.
+    """
     peer = s.group.peers.get(s.me)
     awaited = s.lease.valid(now) and not (peer is not None and peer.disallowed)
     return awaited and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
 
 
 def fulfil(s: MastershipScope, now: Instant) -> None:
-    """Start an action for each duty whose held state differs from the wanted state."""
+    """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
     clear, addressed = cleared(s, now), s.config.cloud is not None
@@ -319,7 +322,7 @@ def _admit(s: MastershipScope) -> None:
 
 
 def _reconciled(s: MastershipScope, node: NodeId) -> bool:
-    """Return whether a node has destroyed its instances of VMs that are placed elsewhere, and no fence agent works on it."""
+    """Return whether `node` has destroyed its instances of VMs that are placed elsewhere, and is not being fenced."""
     if agents.in_flight(s, node):
         return False
     if not s.group.peers[node].inventory.instances:
@@ -353,6 +356,6 @@ def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
 
 
 def deadline(s: MastershipScope) -> list[Instant | None]:
-    """Return when adopting ends, when a duty is retried, and when the wait for a former master ends."""
+    """Return the deadlines of mastership: the timeout of mode ADOPTING, duty retries, and the waits for former masters."""
     retries = [duty.deadline(duty.toward) for duty in s.duties.all()]
     return [s.adopt_until if s.mode is Mode.ADOPTING else None, *retries, *(waits(s) if s.role.acting else ())]

@@ -54,13 +54,16 @@ def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant)
 
 
 def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
-    """Start the wait for all possible holders: without corosync no node can be reached."""
+    """Mark all possible holders as unreachable and start their timeouts, because no node can be reached without corosync."""
     s.holders.possible = {node: now if since is None else since for node, since in s.holders.possible.items()}
 
 
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
-    """Take the possible holders from the formed view. A possible holder is unattended if it was declared absent, or if it
-    served before and is now in the ring without its daemon."""
+    """Update the possible holders of the service from the new view.
+
+    A possible holder is marked as unattended (it has no daemon that could stop the service) if it was declared absent, or if it
+    ran the service before and is now in the ring without its daemon.
+    """
     formed = fact.formed
     known = {node for node, since in s.holders.possible.items() if since is not None} - s.holders.doubted
     s.holders.possible = _claims(s, formed, now)
@@ -74,7 +77,7 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def _claims(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
-    """Return since when each possible holder is unreachable: None if reachable, `now` if this node did not see the loss."""
+    """Return when each possible holder became unreachable: None if it is reachable, `now` if this node did not see the loss."""
     saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
     claims: dict[NodeId, Instant | None] = {}
     for node in sorted(formed.claims):

@@ -1,4 +1,4 @@
-"""Data of mastership: the elected master, the nodes that may still run the service, and this node's role."""
+"""Mastership state: the elected master, the nodes that may still run the service, and this node's role."""
 
 from dataclasses import dataclass, field
 
@@ -10,17 +10,17 @@ from corolistener.core.protocol.messages import Able
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 FOLLOWS_MS = 60_000
-"""How often the database of a node that is not master is compared with the master's."""
+"""The interval (ms) at which a slave compares its database with the master's database."""
 
 
 @dataclass(slots=True)
 class Elected:
-    """The result of the election, equal on all members of a view. `database`: a database moves with the master."""
+    """The election result, identical on all members of a view. `database` is True if a database fails over with the master."""
 
     database: bool
     master: NodeId | None = None
     starting: bool = False
-    """The cluster is being started: the elected master takes nothing over from another node."""
+    """True during cluster startup, when the elected master does not take over from a previous master."""
     first: NodeId = NodeId(0)
     """The master that was elected when the cluster started; 0 after another node has become master."""
 
@@ -63,7 +63,7 @@ class Ability:
 
 @dataclass(slots=True)
 class Standby:
-    """The state of keeping this node's database a standby of the master's database.
+    """Tracks the actions that keep this node's database a standby of the master's database.
 
     - `primary`: the master that the latest `FollowDatabase` action referred to.
     - `again_at`: the time of the next check.

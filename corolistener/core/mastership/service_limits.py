@@ -33,7 +33,10 @@ def shorten(s: MastershipScope) -> None:
 
 
 def recalled(s: MastershipScope) -> None:
-    """Cap the service's time limit at the former process's limit, which the other nodes use until this process is admitted."""
+    """Cap the service's stop time limit at the value that the previous daemon process announced.
+
+    The other nodes rely on that value until this process is admitted.
+    """
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.role.serves_ms = min(s.role.serves_ms, may_last_ms(known))

@@ -1,4 +1,4 @@
-"""Keeps the PostgreSQL server of a node that is not master a standby of the master's server (`[database] directory`).
+"""Keeps a slave's PostgreSQL server running as a standby of the master's server (`[database] directory`).
 
 The action `FollowDatabase` is repeated periodically, because only a comparison with the primary shows whether the data has
 diverged. After a change of master, the action fails until the new master's server accepts writes.

@@ -1,4 +1,4 @@
-"""Admission checks that the ledger contains this node's announcement. Only then may this node use a longer lease."""
+"""Checks that the ledger contains this node's announced boot id and timeouts. Only then may this node use a longer lease."""
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.lifecycle import Mode
@@ -24,5 +24,6 @@ def known(s: MembershipScope, upto: int) -> bool:
 
 
 def admitted(s: MembershipScope, upto: int) -> bool:
-    """Return True if the announcement is `known` and this node is not quarantined."""
+    """Return True if the committed ledger contains this node's announced boot id and timeouts, and the node
+    is not quarantined."""
     return known(s, upto) and not s.group.peers[s.me].disallowed

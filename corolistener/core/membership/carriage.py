@@ -16,7 +16,7 @@ def carried(s: MembershipScope, event: SendingLost | Speaking, now: Instant) -> 
 
 
 def sending_lost(s: MembershipScope) -> Facts:
-    """Handle the loss of all messages in flight: request a new Hello, so that the next round exchanges the lost state."""
+    """Handle the loss of all messages in flight. Schedule a new Hello, so that a state exchange replaces the lost messages."""
     s.group.sent = s.lease.in_flight = None
     yield MessagesLost()
     s.out.hello = True

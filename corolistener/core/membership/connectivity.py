@@ -101,12 +101,12 @@ def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
 
 
 def _returns_at(mine: Connectivity) -> Instant:
-    """Return when corosync may be started again if the other nodes have quorum."""
+    """Return the earliest time to restart the local corosync. This back-off applies only while the other nodes have quorum."""
     return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).pause_ms(mine.stops))
 
 
 def deadline(s: MembershipScope) -> list[Instant]:
-    """Return when corosync may need a stop or a start."""
+    """Return the next times at which this node may need to stop or start its corosync."""
     mine = s.connectivity
     at = [Instant(mine.since + PATIENCE_MS)] if mine.since is not None else []
     return [*at, mine.retry_at, *([_returns_at(mine)] if mine.out else [])]

@@ -28,7 +28,7 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
 
 
 def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
-    """Return True if the sender of `hello` has lost the version that `witness` remembers of it.
+    """Return True if the sender of `hello` now has an older ledger version than it once reported to `witness`.
 
     A heartbeat can overtake a Hello. So a process that already shares a view with the witness may have announced a version of
     this ring that is newer than the one in its Hello.

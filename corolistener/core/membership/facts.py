@@ -9,12 +9,12 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(frozen=True, slots=True)
 class RingLeft:
-    """This node has entered another ring. Agreements of the former ring are suspended until a view is formed."""
+    """This node has entered a new ring. The state agreed in the previous ring is not used until a new view is formed."""
 
 
 @dataclass(frozen=True, slots=True)
 class CorosyncGone:
-    """corosync has ended or does not answer, so this node is in no ring."""
+    """corosync has exited or does not respond, so this node is not in a ring."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class NodeLeft:
 
 @dataclass(frozen=True, slots=True)
 class ServiceReleased:
-    """A node no longer runs the service: it reported so itself, or its daemon has ended and its resources were released."""
+    """A node no longer runs the service: either the node reported this, or its daemon exited and its duties were released."""
 
     node: NodeId
 

@@ -79,7 +79,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
 
 @dataclass(frozen=True, slots=True)
 class Formed:
-    """The result of a round: the view as every member computes it."""
+    """The result of a state exchange: the new view, which is identical on all members."""
 
     peers: dict[NodeId, Peer]
     agreed: ConfigId
@@ -93,7 +93,7 @@ class Formed:
     remembering: frozenset[NodeId]
     left_behind: frozenset[NodeId]
     starting: bool
-    """The cluster is starting: no member has seen a master that could act."""
+    """True during cluster startup: no member has yet seen a master that was able to act."""
     first: NodeId
     met: frozenset[NodeId] = frozenset()
 

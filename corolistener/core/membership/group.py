@@ -35,10 +35,10 @@ class Group:
     ring_nodes: tuple[NodeId, ...] = ()
     members: tuple[NodeId, ...] = ()
     joined: bool = False
-    """This daemon is in the group of a known ring."""
+    """True if this daemon is in the CPG group and knows the current ring."""
     down: set[NodeId] = field(default_factory=set)
     freed: set[NodeId] = field(default_factory=set)
-    """Nodes whose daemon has ended permanently. If a Hello of this ring and group still lists such a node as pending or as a
+    """Nodes whose daemon has stopped permanently. If a Hello of this ring and group still lists such a node as pending or as a
     possible holder of the service, that entry is ignored."""
     open: bool = False
     round_since: Instant = Instant(0)
@@ -59,7 +59,7 @@ class Group:
     gone: dict[NodeId, str] = field(default_factory=dict)
     """Why each node last left the view, for operators."""
     news: int = 0
-    """A counter that increases when members report their VMs, or when their reports become valid."""
+    """A counter that increases when a member sends its VM inventory, a view is formed, or a member is readmitted."""
     _present: tuple[NodeId, ...] = ()
     _present_memo: Memo = field(default_factory=Memo)
     _files: dict[NodeId, ConfigId] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class Group:
 
     @property
     def here(self) -> tuple[NodeId, ...]:
-        """The nodes whose daemon is in the group. A member whose node is not in the ring is a stale entry of corosync."""
+        """The nodes whose daemon is in the group. CPG members that are not in the ring are stale entries and are omitted."""
         nodes = set(self.ring_nodes)
         return tuple(node for node in self.members if node in nodes)
 
@@ -107,7 +107,7 @@ class Group:
         return self._files
 
     def heard(self, sender: NodeId, now: Instant) -> None:
-        """Record that a message of this member was delivered."""
+        """Record that a message from this member was delivered."""
         if sender in self.seen:
             self.seen[sender] = now
 
@@ -117,13 +117,14 @@ class Group:
         self.round_since = now
 
     def ledger_opened(self, version: Version, owner: str, owned: bool) -> None:
-        """Record that all members have this ledger now."""
+        """Record that all members now have the given ledger version and owner."""
         self.peers = {
             node: replace(peer, ledger=version, owner=owner, owned=owned, doubt="") for node, peer in self.peers.items()
         }
 
     def ledger_owned(self) -> None:
-        """Record that the ledger has had a change. From then on, every majority has a node that stored the ledger's owner."""
+        """Record that the ledger was modified. From then on, every majority includes a node that stored the
+        ledger's cluster id."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_round(self, now: Instant) -> None:
@@ -216,7 +217,7 @@ class Group:
             self.peers[sender] = replace(self.peers[sender], file=message.config, running=message.running)
 
     def vacated(self, sender: NodeId) -> None:
-        """Record that the node's daemon has ended permanently: no round waits for its Hello."""
+        """Record that the sender's daemon has stopped permanently, so that state exchanges no longer wait for its Hello."""
         if sender in self.ring_nodes:
             self.said.pop(sender, None)
             self.unawaited.add(sender)
@@ -256,22 +257,22 @@ class Group:
 
     @property
     def starting(self) -> bool:
-        """True if no sender in the open round was ever part of a primary view: the cluster is starting."""
+        """True if the cluster is starting: no node that sent a Hello in this state exchange was ever in a primary view."""
         return all(hello.epoch == NOWHERE for hello in self.said.values())
 
     @property
     def awaited(self) -> set[NodeId]:
-        """Nodes whose Hello the open round waits for: those in the group and, at a cluster start, all nodes of the ring."""
+        """The nodes whose Hello is still missing. All group members must send one; at cluster startup, all ring nodes must."""
         there = {*self.here, *self.ring_nodes} if self.starting else {*self.here}
         return there - set(self.said) - self.unawaited
 
     @property
     def complete(self) -> bool:
-        """True if the open round waits for no more Hellos."""
+        """True if a state exchange is in progress and all expected Hellos have arrived."""
         return self.open and bool(self.said) and not self.awaited
 
     def close_round(self, now: Instant) -> Formed:
-        """Form the view from the Hellos of the open round, and close the round."""
+        """Form the view from the collected Hellos, and finish the state exchange."""
         formed = form(self.said, self.ring, self.committed)
         if self.freed:
             kept = [each - self.freed for each in (formed.claims, formed.unattended, formed.pending)]

@@ -1,7 +1,7 @@
-"""The few values that lower packages of the core read from higher packages. No other data of higher packages is visible.
+"""The few values that lower layers of the core read from higher layers. No other data of higher layers is visible.
 
 Membership needs these values because a heartbeat acknowledges the stored ledger version, and quorum is checked against
-corosync.conf. Both belong to higher packages. All values are read-only, and mypy checks that the objects of the higher packages
+corosync.conf. Both belong to higher layers. All values are read-only, and mypy checks that the objects of the higher layers
 provide them (decisions/0020)."""
 
 from collections.abc import Mapping, Set
@@ -52,7 +52,7 @@ class WatchdogInput(Protocol):
 
 
 class InstanceInput(Protocol):
-    """The VM of an instance."""
+    """Read-only access to the VM that an instance belongs to."""
 
     @property
     def vm(self) -> Vm: ...

@@ -53,7 +53,7 @@ class Lease:
     duration_ms: int
     """The length of the lease (ms): the configured value, but never longer than the other nodes assume."""
     ever_held: bool = False
-    """This process has had a lease."""
+    """True if this process has ever held a lease."""
     ended_at: Instant | None = None
     """When the last lease ended. If the lease was given up early, this is the time at which it would have expired."""
     count: int = 0
@@ -64,7 +64,7 @@ class Lease:
     stalled: bool = False
     """True if it was already logged that the ring does not deliver this node's heartbeat."""
     stirred: bool = False
-    """A heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
+    """True if a heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
 
     def stalls_at(self, stalled_ms: int) -> Instant | None:
         """Return when to log the heartbeat in flight as late; None if already logged, or if no heartbeat is in flight."""
@@ -115,7 +115,7 @@ class Lease:
                 return
 
     def new_ring(self, now: Instant) -> None:
-        """Forget the heartbeats of the former ring: they confirm nothing in the new one."""
+        """Discard the heartbeats of the previous ring, because they cannot confirm a lease in the new ring."""
         self.returned.clear()
         self.in_flight = None
         self.next_at = now

@@ -4,7 +4,7 @@ CPG reports processes, but the rest of the core deals with nodes. The daemon of 
 Hello. A Hello contains the daemon's process id, so a copy from another process is ignored. On this node, the daemon is this
 process.
 
-- Only messages of daemons are accepted, with two exceptions. `Vacated` (a daemon ended permanently) is accepted from the
+- Only messages of daemons are accepted, with two exceptions. `Vacated` (a daemon stopped permanently) is accepted from the
   process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of the
   node's processes are passed on, because they show that the node is not silent.
 - `Committed` and `Absent` affect how the next view is formed. If a process sends these messages before its Hello, they are
@@ -89,7 +89,7 @@ class Processes:
 
     @property
     def newcomers(self) -> set[NodeId]:
-        """Nodes on which a process has joined since their daemon's Hello. That process may be the next daemon."""
+        """Nodes on which a process has joined since their daemon's Hello. That process may be a restarted daemon."""
         found = set()
         for node, pid in self.said.items():
             if len(there := self.here.get(node, NOBODY)) > 1 and there - {pid} - self.beside[node]:

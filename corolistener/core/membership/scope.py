@@ -29,7 +29,7 @@ class Pace:
     due: Instant | None = None
     """Latest time of the next full pass if no event arrives. Heartbeats and watchdog feeding continue without a pass."""
     silent: bool = False
-    """The last pass left nothing to do: without new events, another pass would do nothing either."""
+    """True if the last full pass left no work, so that another pass is unnecessary until a new event arrives."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,7 +41,7 @@ class MembershipScope:
     pace: Pace = field(default_factory=Pace)
     mode: Mode = Mode.ADOPTING
     why_not: Reason = Reason.NOT_MASTER
-    """Why this node does not act, or why it last stopped acting."""
+    """Why this node is not acting as master, or why it last stopped acting as master."""
     adopt_until: Instant | None = None
     """The time until which a new daemon leaves the duties and VMs of the former process unchanged."""
 

@@ -1,4 +1,4 @@
-"""This node's record of its last primary view. The record decides whether the node is admitted without the master's verdict."""
+"""This node's record of its last primary view. It determines whether the node can rejoin without readmission by the master."""
 
 from dataclasses import dataclass
 
@@ -11,12 +11,12 @@ class Standing:
 
     epoch: Epoch = Epoch()
     lease_expired: bool = False
-    """The lease has ended since this node was part of `epoch`."""
+    """True if this node's lease has expired since the node was in the view `epoch`."""
     held_resources: bool = False
-    """This node still had duties or VMs of the cluster when it had no lease."""
+    """True if this node still held master duties or managed VMs while it had no lease."""
     primary_joined: bool = False
-    """`PrimaryViewJoined` was announced for the current view."""
+    """True if `PrimaryViewJoined` has already been reported for the current view."""
 
     def hold(self, resources: bool) -> None:
-        """Record whether this node has resources of the cluster while it has no lease."""
+        """Record whether this node holds master duties or managed VMs while it has no lease."""
         self.held_resources = self.held_resources or resources

@@ -55,9 +55,9 @@ def tell_lost(
     alive: Collection[NodeId] = (),
     pending: Mapping[NodeId, Instant] | None = None,
 ) -> Facts:
-    """Report nodes that left the view without a farewell. `alive` and `pending`: see `NodesLost`. Nodes in `pending` may return
-    soon: a restart of corosync also stops the daemon, so they may only be restarting. If the rest of the view has no quorum,
-    this node ends its lease at once instead of letting the lease expire."""
+    """Report nodes that left the view without a graceful leave. `alive` and `pending`: see `NodesLost`. Nodes in `pending` may
+    return soon: a restart of corosync also stops the daemon, so they may only be restarting. If the rest of the view has no
+    quorum, this node ends its lease at once instead of letting the lease expire."""
     for node in nodes:
         if node != s.me:
             s.out.note(NoteCode.LEFT, node=node, master=node == s.elected.master)
@@ -99,7 +99,7 @@ def weigh(s: MembershipScope) -> Facts:
 
 
 def _weigh_all(s: MembershipScope) -> Facts:
-    """Recompute the node lists of which quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
+    """Recompute `Quorum.wholes` if its inputs have changed. A quorum needs a majority in each of these node lists."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
     if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
@@ -182,7 +182,7 @@ def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 
 
 def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
-    """Record that a node's daemon has ended permanently and holds no duties. Do nothing if the node is in the view."""
+    """Record that a node's daemon has stopped permanently and holds no duties. Do nothing if the node is in the view."""
     if sender in s.group.peers:
         return
     s.out.note(NoteCode.VACATED, node=sender)
@@ -212,7 +212,7 @@ def verdict_delivered(s: MembershipScope, message: Verdict) -> Facts:
 
 
 def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
-    """Form the new view when the round has all Hellos."""
+    """Form the new view if all expected Hellos have arrived."""
     if not s.group.complete:
         return
     mine = s.group.said.get(s.me)

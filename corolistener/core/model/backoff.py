@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """A pause that begins with `first_ms` and doubles with each further failure, up to `most_ms`."""
+    """A retry delay that starts at `first_ms` and doubles with each further failure, up to `most_ms`."""
 
     first_ms: int
     most_ms: int
 
     def pause_ms(self, failures: int) -> int:
-        """Return how long to wait after this many failures (1 or more) in a row."""
+        """Return the delay (ms) after `failures` consecutive failures (at least 1)."""
         return int(min(self.most_ms, self.first_ms * 2 ** min(failures - 1, 16)))

@@ -12,7 +12,7 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True, order=True)
 class ConfigId:
-    """Identifies one content of corosync.conf: its config_version (0 if the file has none) and the SHA-256 of its bytes."""
+    """Identifies one revision of corosync.conf: its config_version (0 if the file has none) and the SHA-256 of its bytes."""
 
     version: int = 0
     sha256: str = ""
@@ -74,7 +74,7 @@ class CloudAddress:
 
 
 KILLING_MS = 500
-"""Time reserved for killing a service, in ms: afterwards none of its processes is left."""
+"""The time (ms) reserved for killing the service. All its processes must have exited within this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +126,10 @@ class Timing:
         return self.grace_ms - min(KILLING_MS, self.grace_ms // 4)
 
     def pause_ms(self, failures: int, first_ms: int = 0) -> int:
-        """How long to wait after this many failures (1 or more) in a row, in ms. The pause begins with `first_ms`, or with
-        `retry_first_ms`. Each further failure doubles it, up to `retry_most_ms`."""
+        """Return the retry delay (ms) after `failures` consecutive failures (at least 1).
+
+        The delay starts at `first_ms` (default: `retry_first_ms`) and doubles with each failure, up to `retry_most_ms`.
+        """
         return Backoff(first_ms or self.retry_first_ms, self.retry_most_ms).pause_ms(failures)
 
     @property
@@ -155,9 +157,9 @@ class Unreconciled(Enum):
     """What happens to a quarantined member that does not destroy its outdated instances (safety.md, "The argument", 6)."""
 
     KILL = "kill"
-    """The master ends corosync on the member. The node is then lost and can be fenced."""
+    """The master stops corosync on the member. The node is then lost and can be fenced."""
     HOLD = "hold"
-    """The member stays, gets no VMs, and waits for the operator."""
+    """The member stays in the ring and receives no VMs until an operator intervenes."""
 
 
 class ProofKind(OpenEnum):

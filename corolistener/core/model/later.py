@@ -1,4 +1,4 @@
-"""Data that a later version adds and this version only stores. Nodes are upgraded one by one and share one ledger.
+"""Preserves ledger data that newer daemon versions add. During a rolling upgrade, all versions share one ledger.
 
 The fields of a ledger row never change. An older member would lose a new field, and then equal ledger versions would no longer
 mean equal content. New data goes into `later`, by name, or into a row of another kind (`Extra`). A version that does not know
@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Self
 
 Later = tuple[tuple[str, str], ...]
-"""Names and JSON texts, sorted by name."""
+"""Extension fields, as pairs of name and JSON text, sorted by name."""
 
 
 @dataclass(frozen=True, slots=True)

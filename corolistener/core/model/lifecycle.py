@@ -1,4 +1,4 @@
-"""States of a daemon and of a mastership: the modes with their allowed successors, and the phases with their meaning.
+"""The daemon's modes with their allowed transitions, and the phases of becoming master with their descriptions.
 
 `scripts/draw-states` draws the tables in ARCHITECTURE.md from this module. core/invariants checks the modes of the core."""
 
@@ -9,14 +9,14 @@ class Mode(Enum):
     """The state of the daemon as a whole."""
 
     ADOPTING = "adopting"
-    """The daemon has started. It keeps the duties of an earlier process of this boot until a view determines the master."""
+    """The daemon has just started. It keeps any duties left by the previous daemon process until the master is known."""
     RUNNING = "running"
     LEAVING = "leaving"
     """The daemon was asked to stop. It releases everything, the service first, then sends `Farewell`. A daemon that has nothing
     to release may skip this mode."""
     LEFT = "left"
     BROKEN = "broken"
-    """An invariant was violated. The daemon releases everything and decides nothing any more."""
+    """An invariant was violated. The daemon releases everything and makes no further decisions."""
 
 
 class Phase(Enum):

@@ -1,4 +1,4 @@
-"""Avoids work whose inputs have not changed."""
+"""Skips a computation if its inputs have not changed."""
 
 from dataclasses import dataclass
 

@@ -55,7 +55,10 @@ def needs_of(vm: Vm) -> frozenset[str]:
 
 @lru_cache(maxsize=1 << 10)
 def of_cpu(cpu: str) -> frozenset[str]:
-    """Return the needs for `MODEL -DISABLED +REQUIRED ...`. Each required feature is a need, so that a refusal can name it."""
+    """Convert a CPU description (`MODEL -DISABLED +REQUIRED ...`) to needs.
+
+    Each required feature is a separate need, so that an error message can name the missing feature.
+    """
     words = cpu.split()
     model = " ".join(("cpu", *(word for word in words if not word.startswith("+"))))
     return frozenset([model, *(f"cpu-feature {word[1:]}" for word in words if word.startswith("+"))] if words else [])

@@ -1,4 +1,4 @@
-"""Priorities of nodes: their order, and the swap that a new master makes."""
+"""Node priorities: the ranking of nodes, and the priority swap after a takeover."""
 
 from collections.abc import Iterable
 

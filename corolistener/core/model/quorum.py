@@ -79,7 +79,7 @@ def wholes(
 
 
 def _meet(whole: Whole, part: Whole) -> bool:
-    """Return whether every majority of `whole`, with the device, shares a node with every majority of `part`."""
+    """Return whether every majority of `whole`, counting the quorum device, shares a node with every majority of `part`."""
     outside = whole.all - whole.of(part.nodes)
     least = (whole.all + whole.device) // 2 + 1 - whole.device - outside
     return least + part.all // 2 + 1 > part.all

@@ -11,7 +11,7 @@ from corolistener.ids import VmName
 
 
 class Pause(Enum):
-    """Why a SUSPENDED instance executes nothing. `Report.pause` has these values."""
+    """Why a SUSPENDED instance is paused. These are the values of `Report.pause`."""
 
     OTHER = ""
     """No known reason, for example after a migration has ended."""
@@ -22,9 +22,9 @@ class Pause(Enum):
     NODE = "node"
     """This node suspended the instance, because this node had no lease and the VM was unknown to the other nodes."""
     BUSY = "busy"
-    """The hypervisor works on the instance (migration, dump, save, snapshot) and may resume it by itself."""
+    """The hypervisor is running a job on the instance (migration, dump, save, snapshot) and may resume it automatically."""
     STARTING = "starting"
-    """The instance is being started and may run by itself afterwards."""
+    """The instance is being started and may then begin to run automatically."""
     IO_ERROR = "io-error"
     PANICKED = "panicked"
     WATCHDOG = "watchdog"
@@ -32,7 +32,7 @@ class Pause(Enum):
 
 
 class VmState(OpenEnum):
-    """The state of an instance, as its hypervisor reports it. SUSPENDED: the instance has memory and executes nothing."""
+    """The state of an instance, as its hypervisor reports it. SUSPENDED: the instance is paused but keeps its memory."""
 
     RUNNING = "running"
     SUSPENDED = "suspended"

@@ -36,7 +36,7 @@ class Version:
 
 
 def same_term(one: Version, other: Version) -> bool:
-    """Return whether both versions are of the same term, so that their indices can be compared."""
+    """Return whether both versions belong to the same term, so that their indices can be compared."""
     return (one.seq, one.term, one.opener) == (other.seq, other.term, other.opener)
 
 
@@ -126,7 +126,7 @@ class Maintenance:
 
 @dataclass(frozen=True, slots=True)
 class Panic:
-    """Nothing is decided about VMs until an operator ends the panic."""
+    """The cluster's panic state: no decisions about VMs are made until an operator ends the panic."""
 
     reason: str
     evidence: str = ""
@@ -173,7 +173,7 @@ class Rows:
             gone = (gone | set(rows.forgotten)) - {each.vm.name for each in rows.placed}
             voided = (voided | set(rows.voided)) - {each.node for each in rows.proven}
             recalled = (recalled | set(rows.recalled)) - {each.node for each in rows.maintenance}
-            dismissed |= set(rows.dismissed)  # a node stays here even if it is added again, to remove its old rows
+            dismissed |= set(rows.dismissed)  # keep a re-added node in this set, so that its old rows are still deleted
             calm = rows.calm or (calm and rows.panic is None)
             extras |= {(each.kind, each.key): each for each in rows.extras}
         return replace(

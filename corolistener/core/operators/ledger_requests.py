@@ -73,7 +73,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
 
 
 def abandoned(s: OperatorsScope) -> list[Answer]:
-    """Return the answers to all waiting requests when this core breaks. The other members may still carry the requests out."""
+    """Return the replies to all pending requests after an invariant violation. Other members may still execute the requests."""
     return [_answer(each, committed=False) for each in s.requests.uncommitted]
 
 

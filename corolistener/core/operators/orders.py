@@ -113,7 +113,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now:
 
 
 def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Answer the request whose change of a VM's policy has ended. Returns False if the ticket belongs to another action."""
+    """Reply to the operator once a VM policy change has finished. Return False if the ticket belongs to another action."""
     found = s.requests.edits.pop(ticket, None)
     if found is None:
         return False
@@ -144,7 +144,7 @@ def next_rows(s: OperatorsScope) -> Rows:
 
 
 def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows, NodeId]:
-    """Return the ledger change of a request, and the node that it is about. Raises Refusal."""
+    """Return the ledger change that executes a request, and the affected node. Raises Refusal if the request is rejected."""
     order = message.order
     if isinstance(order, MaintenanceOrder):
         return _maintained(s, order, message.by), order.node
@@ -208,7 +208,7 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
         if anew.frozen:
             mend = commands.about_vm("start --on NODE", name)
             raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
-        return anew  # relocation starts it on another node after a proof
+        return anew  # the VM is relocated once its lost node is proven to run nothing
     if s.replica.ledger.proven(anew.node) is None:
         why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
         raise Refusal("no-proof", why)

@@ -12,7 +12,10 @@ LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked
 
 @dataclass(frozen=True, slots=True)
 class Uncommitted:
-    """A request that waits for the ledger. `delay_ms`: how long after the request a confirmation becomes a proof."""
+    """An operator request whose ledger change is not committed yet.
+
+    `delay_ms` applies to `fence --confirm`: the time from the request until the confirmation counts as a proof.
+    """
 
     event: LedgerRequest
     until: Instant

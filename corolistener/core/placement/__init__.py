@@ -1,1 +1,1 @@
-"""Decides which nodes can take a VM, and which one gets it. Relocation, moves and `plan --lose` use it."""
+"""Decides which nodes can take a VM, and selects one of them. Used by relocation, migration and `plan --lose`."""

@@ -18,7 +18,7 @@ from corolistener.ids import NodeId, VmName
 
 UNLIMITED = 1 << 62
 Check = tuple[Callable[[Any, Room], str | None], Any, Obstacle]
-"""One check of a node: a constraint's method `excludes`, the requirement of the VMs, and the constraint's obstacle."""
+"""A placement check: a constraint's `excludes` method, what the VMs require, and the obstacle to report if it fails."""
 
 
 @dataclass(frozen=True, slots=True)

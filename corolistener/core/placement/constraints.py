@@ -30,14 +30,17 @@ class Room:
     lacks: frozenset[str] = frozenset()
 
     def take(self, memory_kib: int, cpus: int, vms: int) -> None:
-        """Subtract capacity that is used."""
+        """Subtract the given resources from the node's free capacity."""
         self.memory_kib -= memory_kib
         self.cpus -= cpus
         self.vms -= vms
 
 
 class Constraint(ABC, Generic[W]):
-    """One constraint during one plan. VMs that must be together are placed as one unit: `vms` is always a whole unit."""
+    """Base class for placement constraints. An instance is used for a single plan.
+
+    VMs that must share a node are placed as one unit, so the argument `vms` always contains a whole unit.
+    """
 
     obstacle: Obstacle
 
@@ -59,7 +62,7 @@ class Constraint(ABC, Generic[W]):
 
 
 class Contradiction(Constraint[str]):
-    """Two VMs must be both together and apart, so no node fits."""
+    """Two VMs share both an affinity group and an anti-affinity group, so no node is suitable."""
 
     obstacle = Obstacle.CONTRADICTION
 

@@ -49,7 +49,7 @@ def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
 
 
 def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement]:
-    """Return all VMs with the nodes that have their memory or will have it. A moving VM is on both of its nodes."""
+    """Return each VM with every node on which it uses or will use memory. A moving VM is listed for both nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
     away = {node for node in s.replica.ledger.holders() if _leaves(s, node)}
@@ -65,7 +65,7 @@ def _leaves(s: LedgerScope, node: NodeId) -> bool:
 
 
 def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
-    """Plan nodes for these VMs, as if they were on no node now. Nodes in `without` are excluded.
+    """Choose nodes for these VMs, ignoring their current placements. Nodes in `without` are excluded.
 
     If `live` is True, plan live migrations. A VM that cannot be migrated live is then also listed in `Plan.owed`.
     """
@@ -124,5 +124,5 @@ def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> 
 
 
 def shown(refusals: Iterable[Refusal]) -> str:
-    """Return a text that explains why no node takes a VM."""
+    """Return a text that explains why no node can take a VM."""
     return explained((each.obstacle.value, each.subject, each.nodes) for each in refusals)

@@ -34,7 +34,7 @@ WORDS = {
     "not-enough-cpus": "not enough cpus",
     "not-enough-memory": "not enough memory",
 }
-"""The text for each `Obstacle`. The subject of a refusal, if there is one, is appended to the text."""
+"""The message for each `Obstacle`. The name of the storage, need, VM or group involved, if any, is appended to it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,7 @@ class Until:
 
 @dataclass(frozen=True, slots=True)
 class Multicast:
-    """Send a message to the group, in agreed order. If the ring cannot take it now, the engine retries."""
+    """Send a message to the group, in agreed order. If the ring is busy, the engine retries."""
 
     message: Message
 
@@ -279,7 +279,7 @@ class ShutDownVm:
 
 @dataclass(frozen=True, slots=True)
 class EditVm:
-    """Write the policy that an administrator wants into the definition of a VM on this node. Lane `vm:NAME`."""
+    """Write the requested policy into the definition of a VM on this node. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -316,7 +316,7 @@ class Fence:
 
 @dataclass(frozen=True, slots=True)
 class CancelFence:
-    """Stop the fencing of a node that is back. Switch it on again if an agent may have switched it off. Lane `fence:NODE`."""
+    """Cancel fencing of a node that has rejoined. Power it on if an agent may have powered it off. Lane `fence:NODE`."""
 
     ticket: Ticket
     node: NodeId

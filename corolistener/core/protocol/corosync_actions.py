@@ -1,4 +1,4 @@
-"""Actions about corosync on this node. Lane `corosync`."""
+"""Actions that control the local corosync. Lane `corosync`."""
 
 from dataclasses import dataclass
 

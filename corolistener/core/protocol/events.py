@@ -37,8 +37,8 @@ class RingChanged:
 class GroupChanged:
     """CPG's configuration change: the nodes whose daemon is in the group (sorted), and what changed.
 
-    `processes`: all processes in the group, by node and pid, if CPG was asked. Then `members` has the nodes of all processes,
-    and core/membership/processes determines which processes are daemons.
+    `processes`: all processes in the group, as (node, pid), if available. In that case `members` lists the nodes of all
+    processes, and core/membership/processes determines which processes are daemons.
     """
 
     members: tuple[NodeId, ...]
@@ -75,12 +75,12 @@ class VotesCounted:
 
 @dataclass(frozen=True, slots=True)
 class CorosyncLost:
-    """The connection to corosync has ended, so this node must assume that it has no quorum."""
+    """The connection to corosync was lost, so this node must assume that it has no quorum."""
 
 
 @dataclass(frozen=True, slots=True)
 class Delivered:
-    """A message of the group, in agreed order. `pid`: the process that sent it, 0 if unknown."""
+    """A message delivered to the group in agreed order. `pid` is the sending process; 0 if unknown."""
 
     sender: NodeId
     message: Message
@@ -103,7 +103,7 @@ class SendingLost:
 
 @dataclass(frozen=True, slots=True)
 class Speaking:
-    """More parts of a long message from `node` have arrived: the node is not silent."""
+    """More fragments of a long message from `node` have arrived, which shows that the node is alive."""
 
     node: NodeId
     pid: int = 0
@@ -115,7 +115,7 @@ class Result(Enum):
     DONE = "done"
     FAILED = "failed"
     REFUSED = "refused"
-    """A retry on this node is useless: corosync would not start with this corosync.conf, or this node cannot run this VM."""
+    """Retrying on this node cannot help: corosync would not start with this corosync.conf, or this node cannot run this VM."""
     LATER = "later"
     TIMED_OUT = "timed-out"
     SUPERSEDED = "superseded"
@@ -123,7 +123,7 @@ class Result(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How an action ended. `why`: the error text of the system that refused it. `facts`: details for the log entry."""
+    """The outcome of an action. `why` is the error message if it failed; `facts` are details for the log entry."""
 
     result: Result
     why: str = ""
@@ -134,7 +134,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """An action has ended."""
+    """An action has finished."""
 
     ticket: Ticket
     outcome: Outcome
@@ -199,7 +199,7 @@ class AddressConflict:
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """The settings were loaded again, or the timers of corosync became known."""
+    """The settings were reloaded, or corosync's timeouts became known."""
 
     config: Config
 
@@ -236,8 +236,7 @@ class ObservedInstance:
     """An instance of a VM as the hypervisor reports it.
 
     - `generation`: the generation in the instance's label; 0 if there is no label.
-    - `unmanaged`: why settings or metadata exclude the instance from adoption, or ''. Affects only adoption (safety.md, rule
-      1).
+    - `unmanaged`: why settings or metadata forbid adopting the instance, or ''. Affects only adoption (safety.md, rule 1).
     - `let_go`: True if the user has excluded the instance in its own metadata.
     - `pause`: why the instance is suspended. USER and NODE come from the label (`MarkVm`); USER may remain after a resume.
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
@@ -308,7 +307,7 @@ class DefinitionsListed:
 
 @dataclass(frozen=True, slots=True)
 class HypervisorLost:
-    """The hypervisor does not answer, so the state of its VMs is in doubt."""
+    """The hypervisor does not respond, so the state of its VMs is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

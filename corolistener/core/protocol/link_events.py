@@ -1,4 +1,4 @@
-"""Events about the links of corosync."""
+"""Events about corosync's knet links."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,8 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True)
 class Linked:
-    """The awaited nodes to which this node has a connected knet link (sorted). Such a link shows that corosync runs there."""
+    """Lists the nodes in their startup grace period that have a connected knet link (sorted), which shows
+    that corosync runs."""
 
     nodes: tuple[NodeId, ...]
 

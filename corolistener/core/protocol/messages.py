@@ -100,9 +100,10 @@ class Hello:
     later: Later = ()
     starting: bool = False
     arrival: Arrival | None = None
-    """When the sender joined its present view."""
+    """When the sender joined its current view."""
     ring_wall_s: int = 0
-    """The Unix time at which the sender entered this ring. It is the arrival time if the sender is new or was left behind."""
+    """The Unix time at which the sender entered this ring. Used as `arrival` if the sender is new or is
+    rejoining the cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,14 +123,14 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class Released:
-    """The sender has released address, locks and service. Valid only while `line` is the current view."""
+    """The sender has released the cloud IP, the locks and the service. Valid only in the view with the epoch `line`."""
 
     line: Epoch
 
 
 @dataclass(frozen=True, slots=True)
 class Vacated:
-    """The daemon on the sending node has ended permanently, and the node's cloud IP, locks and service are released. Its VMs
+    """The daemon on the sending node has stopped permanently, and the node's cloud IP, locks and service are released. Its VMs
     may still run. A small program sends this message, not a daemon. `pid` is that program's process id; 0 in older versions."""
 
     pid: int = 0
@@ -280,7 +281,7 @@ class Offer:
     asked_by: NodeId = NodeId(0)
     request: int = 0
     harmless: bool = False
-    """The change cannot break the ring, so it is never rolled back."""
+    """True if the change cannot break the ring. Such a change is never rolled back."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,7 @@ class Out:
 
     actions: list[Action] = field(default_factory=list)
     hello: bool = False
-    """This node must send a new Hello, because all members must learn a change at the same time."""
+    """True if this node must send a new Hello, so that all members learn of a change at the same time."""
     told: dict[str, str] = field(default_factory=dict)
     """The last log entry with each key (`State.tell`)."""
     tickets: int = 0

@@ -35,7 +35,7 @@ class StopOrder:
 
 @dataclass(frozen=True, slots=True)
 class MoveOrder:
-    """Move the VM to the node `to`, or to the fitting node with the most free memory. `live`: without stopping the VM."""
+    """Move the VM to node `to`, or by default to the suitable node with the most free memory. `live` selects live migration."""
 
     name: VmName
     to: NodeId = NodeId(0)
@@ -52,7 +52,7 @@ class PolicyOrder:
 
 @dataclass(frozen=True, slots=True)
 class ForgetOrder:
-    """Remove the VM from the ledger. Then it is not started any more, and its name is free."""
+    """Remove the VM from the ledger. The cluster no longer starts the VM, and its name can be reused."""
 
     name: VmName
 
@@ -74,7 +74,7 @@ class MaintenanceOrder:
 
 @dataclass(frozen=True, slots=True)
 class FenceOrder:
-    """Use the fence agents of a lost node now."""
+    """Fence a lost node immediately, using its fence agents."""
 
     node: NodeId
 

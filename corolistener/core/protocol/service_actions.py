@@ -1,4 +1,4 @@
-"""The actions of lane `service` that may take long. Any other action of the lane cancels them."""
+"""The long-running actions of lane `service`. Any other action in this lane cancels them."""
 
 from dataclasses import dataclass
 

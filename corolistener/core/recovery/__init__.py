@@ -1,1 +1,1 @@
-"""The master's changes of placements: adoption of VMs, relocation after a node is lost, and migration."""
+"""Placement changes made by the master: adoption of VMs, relocation after a node is lost, and migration."""

@@ -120,7 +120,10 @@ def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
 
 
 def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:
-    """Place a VM where it runs; freeze its row if it runs twice. If another VM has its name, freeze that VM's row instead."""
+    """Add a running VM to the ledger on its current node, and freeze it if it runs on several nodes.
+
+    If a different VM in the ledger has the same name, freeze that VM instead.
+    """
     s, other = draft.s, draft.named(report.vm.name)
     if row is None and other is not None and not member_reports.vacant(s, other):
         why = f"has the name of another VM, {report.vm.uuid}, which runs on node {node}"
@@ -188,7 +191,7 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
 
 
 def _thaw(draft: Draft) -> None:
-    """Unfreeze VMs that have no second instance any more and whose name no other VM uses."""
+    """Unfreeze each VM that no longer has a duplicate instance or a name conflict."""
     s = draft.s
     rows = s.replica.ledger.placements
     peers = [s.group.peers[node].inventory for node in s.group.present]
@@ -235,5 +238,5 @@ def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool
 
 
 def _contested(row: Placed, reports: Iterable[Report]) -> bool:
-    """Return whether a member reports another VM with this name that would be adopted too."""
+    """Return whether a member reports a different VM that has the same name and is also eligible for adoption."""
     return any(not row.vm.is_same(each.vm.uuid) and each.state is not None and not each.unmanaged for each in reports)

@@ -45,7 +45,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     if member_reports.free(s, row, row.node, lost):
         return _left(s, row, lost, now)
     if row.asked and here is not None and here.state is VmState.RUNNING and not here.stuck:
-        # The source tries again. Earlier answers of the target, and the time waited for them, do not count for this attempt.
+        # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
         return replace(row, asked=False)
     if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
@@ -57,7 +57,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return again
     why = here.stuck or f"node {row.to} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    if row.to not in s.replica.ledger.maintenance:  # otherwise the next attempt has another target, and need not wait
+    if row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
         s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
@@ -163,10 +163,10 @@ def _ready(s: RecoveryScope, row: Placed) -> bool:
 
 
 def busy(s: RecoveryScope, row: Placed) -> str:
-    """Return why a VM must wait before it moves, '' if it need not. The reason usually ends by itself."""
+    """Return why the VM cannot be moved yet, or '' if it can. The cause is usually temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
-        return "its hypervisor has not reported its state yet"  # `move` would shut it down, although it may be running
+        return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
 
 
@@ -206,7 +206,7 @@ def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: in
 
 
 def due(s: RecoveryScope) -> list[Instant]:
-    """Return when the master must look again at moves that failed or wait for reports."""
+    """Return when the master must recheck moves that have failed or are waiting for reports."""
     return [*s.planning.retry_at.values(), *(Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())]
 
 
@@ -215,7 +215,8 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
 
 def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
-    """Return the new row of a VM that its node cannot keep running. Once all nodes have tried, the same node retries later."""
+    """Return a new placement for a VM that keeps failing on its node. If all nodes have failed, its current
+    node retries later."""
     rows = s.replica.ledger.placements
     for node in s.group.present:
         for trouble in s.group.peers[node].inventory.troubles:
@@ -232,7 +233,7 @@ def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 
 
 def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
-    """Return the row that moves a VM whose instance still exists but cannot continue. None if no untried node takes the VM."""
+    """Return a ledger row that relocates a VM that is stuck in a pause; None if no untried node can take the VM."""
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
@@ -266,7 +267,7 @@ def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
 
 
 def returned(s: RecoveryScope) -> tuple[NodeId, ...]:
-    """Return nodes that were in maintenance only until they had left, and whose daemon has been restarted."""
+    """Return the nodes that entered maintenance only for a graceful leave and have since rejoined with a new daemon process."""
     return tuple(node for node, each in sorted(s.replica.ledger.maintenance.items()) if _back(s, each))
 
 

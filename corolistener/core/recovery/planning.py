@@ -15,11 +15,11 @@ class Planning:
     unread: set[NodeId] = field(default_factory=set)
     """Members whose reports the ledger may not reflect yet."""
     considered: Memo = field(default_factory=Memo)
-    """The inputs of the last planning pass. With equal inputs, the master does not plan again."""
+    """The inputs of the last planning pass. The master skips planning while they are unchanged."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)
-    """The nodes to which a VM could not be moved since its last move that worked."""
+    """For each VM, the destination nodes to which a move has failed since its last successful move."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
     """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
 
@@ -28,5 +28,5 @@ class Planning:
         self.unread.add(sender)
 
     def retry_now(self, name: VmName) -> None:
-        """Try a VM again without a pause, because an operator requests it."""
+        """Cancel the VM's back-off, because an operator has requested a new attempt."""
         self.retry_at.pop(name, None)

@@ -55,7 +55,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due):
         old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
         lost = {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
-        # Only one kind of change at a time: each plan assumes that no other change uses capacity.
+        # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
         going = {} if adopts else _relocate(s, lost) or migration.given_up(s, now) or migration.drained(s, now)
         placed = going | migration.ended(s, lost, now) | placed
@@ -93,7 +93,7 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
 
 
 def _alarm(s: RecoveryScope) -> Rows:
-    """Return the beginning or end of a panic that an operator requested, if the ledger does not have it yet."""
+    """Return the ledger change that starts or ends a panic, if an operator requested it and it is not applied yet."""
     alarm, panic = s.planning.alarm, s.replica.ledger.panic
     if alarm is None or alarm.calm == (panic is None):
         return EMPTY

@@ -1,4 +1,4 @@
-"""Reports for each node whether it can take a VM, and why not. It uses the same `Account` as the planner."""
+"""Reports for each node whether it can take a VM, and if not, why. Uses the same capacity accounting as the planner."""
 
 from dataclasses import dataclass
 

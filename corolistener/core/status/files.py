@@ -35,6 +35,6 @@ class Files:
 
 
 def files_of(s: StatusScope) -> Files:
-    """Return the state of the files."""
+    """Return the state of the local corosync.conf and of the file in force."""
     own, on_probation = s.local_file, s.changes.probation is not None
     return Files(own.cluster, own.busy, own.running, s.in_force.file, s.in_force.nodes, s.group.formed_once, on_probation)

@@ -1,4 +1,4 @@
-"""Status of this node, and what it knows about the other nodes. Values only: cli/render writes the text."""
+"""Status of this node, and what it knows about the other nodes. Data only: cli/render formats it."""
 
 from dataclasses import dataclass
 
@@ -129,7 +129,7 @@ class Status:
     """Triples of two nodes that cannot reach each other and a third node that reaches both. The links are surveyed only while
     this node has no lease."""
     corosync_stopped: bool = False
-    """This node has stopped its corosync, because no ring that includes this node would be stable."""
+    """True if this node has stopped its corosync, because no ring that includes this node would be stable."""
     level: int | None = None
     """The protocol level of the view; None without a view."""
     held_back_by: tuple[NodeId, ...] = ()

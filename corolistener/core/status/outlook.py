@@ -24,8 +24,7 @@ class Outlook(NamedTuple):
 
 
 def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
-    """Return the state that programs see. During view formation the former state is kept, but a loss of quorum shows at
-    once."""
+    """Return the state for client programs. During view formation the previous state is kept, except for a loss of quorum."""
     group, quorate = s.group, s.quorum.quorate
     if not group.joined:
         return Outlook(version=before.version)

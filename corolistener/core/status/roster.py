@@ -1,4 +1,4 @@
-"""Nodes, votes and quorum as cman reported them. Values only. Source: docs/cman.md."""
+"""Nodes, votes and quorum in the form that cman reported them (docs/cman.md). Data only, without formatting."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -12,7 +12,7 @@ from corolistener.ids import NodeId, VmName
 
 
 class Presence(Enum):
-    """Whether a node takes part. JOINING: its corosync is in the ring, but its daemon is not in the view."""
+    """A node's membership state. JOINING: its corosync is in the ring, but its daemon is not in the view."""
 
     JOINING = "joining"
     MEMBER = "member"
@@ -130,7 +130,7 @@ def leaving(s: StatusScope) -> bool:
 
 
 def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
-    """Return the managed VMs because of which this node objects to being shut down.
+    """Return the managed VMs that block a shutdown of this node.
 
     `drain` is True if there is time to move VMs to other nodes.
     """

@@ -11,4 +11,4 @@ class StatusScope(OperatorsScope):
     """The data that `status` can access: `OperatorsScope`, plus the time of the next reminder."""
 
     remind_at: Instant | None = None
-    """When the master next logs which VMs wait."""
+    """When the master next logs the VMs that are waiting to run."""

@@ -1,4 +1,4 @@
-"""Status of VMs, and of the nodes that can run them, for operators. Values only: cli writes the text.
+"""Status of VMs, and of the nodes that can run them, for operators. Data only: the CLI formats it.
 
 It is computed on request from the reports of all members, so any node can answer for the whole cluster."""
 
@@ -165,7 +165,7 @@ def _unplaced(s: StatusScope) -> list[VmName]:
     found = set[VmName]()
     for node in sorted(s.group.present):
         for report in s.group.peers[node].inventory.instances:
-            ours = report.pause in ("", Pause.NODE.value)  # else its user suspended it, or it will resume by itself
+            ours = report.pause in ("", Pause.NODE.value)  # otherwise a user paused it, or it resumes automatically
             if report.state is VmState.SUSPENDED and ours and not report.unmanaged:
                 row = s.replica.ledger.row_of(report.vm)
                 if row is None or (row.node == node and not (row.on or row.to or row.frozen)):
@@ -254,7 +254,8 @@ def _given_up(row: Placed, sight: Sight) -> bool:
 
 
 def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, tuple[Refusal, ...]]:
-    """Return why a VM should run but does not and is not being started, with the refusals; '' for other VMs."""
+    """Return why a VM that should run is not being started, and why nodes were rejected for it. The reason is ''
+    for other VMs."""
     ledger = s.replica.ledger
     if not row.on or state not in ("lost", "none"):
         return "", ()

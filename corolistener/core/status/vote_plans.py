@@ -17,7 +17,7 @@ Votes = dict[NodeId, int]
 
 
 def check_changeable(roster: Roster) -> None:
-    """Refuse if votes must not change now."""
+    """Raise RequestRefused if votes must not be changed now."""
     if nodes := roster.having(Presence.DISALLOWED):
         why = f"votes cannot change while a node is disallowed ({', '.join(map(str, nodes))})"
         raise RequestRefused("disallowed", f"{why}: `corolistener status` says what to do")
@@ -48,7 +48,10 @@ def for_expected(roster: Roster, expected: int) -> Votes:
 
 
 def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, int]]:
-    """Return (node, its new votes) for each transaction that leads to `wanted`. Refuse if one of them may cost the quorum."""
+    """Return the steps that lead to the votes in `wanted`: one (node, new votes) pair per configuration transaction.
+
+    Raise RequestRefused if quorum could be lost during any step.
+    """
     for node in sorted(wanted.keys() - roster.seats.keys()):
         raise RequestRefused("no-such-node", f"there is no node {node}")
     votes, found = roster.votes, []
@@ -93,7 +96,7 @@ def for_removal(roster: Roster) -> Votes:
 
 
 def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
-    """Refuse if this node must not end corosync on `node`."""
+    """Raise RequestRefused if this node must not stop corosync on `node`."""
     seat = roster.seats.get(node)
     if seat is None or seat.presence is Presence.DEAD:
         raise RequestRefused("no-such-node", f"node {node} is not in the ring: `corolistener nodes` lists those that are")

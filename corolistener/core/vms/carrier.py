@@ -20,7 +20,7 @@ class Watchdog:
     feeding: Ticket | None = None
     starving: Instant | None = None
     declared_off: bool = False
-    """This node has announced that it disarms the watchdog."""
+    """True if this node has announced that it will disarm its watchdog."""
     disarming: bool = False
 
 
@@ -33,6 +33,6 @@ class Leaving:
 
     emptying: Instant | None = None
     staying: Instant | None = None
-    """The time since which this node is ready to leave, but stays because other leaving nodes need its votes."""
+    """The time at which this node became ready to leave but had to stay, because other leaving nodes need its votes."""
     ask_at: Instant = Instant(0)
     """The earliest time at which this leaving node requests maintenance for itself again."""

@@ -53,9 +53,9 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
 
 
 def _handing_over(s: VmsScope, now: Instant) -> bool:
-    """Return True until the ledger records the end of each live migration from this node to a member, or a timeout.
+    """Return True while the ledger shows a live migration from this node to a member, unless the wait has timed out.
 
-    If the source left earlier, the master would take a late report of the target for a failed migration, and reboot the VM.
+    If the source left earlier, the master would mistake a late report of the target for a failed migration, and reboot the VM.
     """
     if s.departure.emptying is not None and now >= s.departure.emptying + EMPTYING_MS:
         return False

@@ -11,7 +11,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 
 
 class Target(Enum):
-    """The target of an instance."""
+    """The desired state of an instance."""
 
     KEEP = "keep"
     """Leave the instance as it is until more is known."""
@@ -37,12 +37,12 @@ class Operation(Enum):
 
 
 CRASHES_MOST, STARTS_MOST = 3, 3
-"""A node gives a VM up after this many crashes within `CRASHES_MS`, or after this many failed starts."""
+"""A node stops restarting a VM after `CRASHES_MOST` crashes within `CRASHES_MS`, or after `STARTS_MOST` failed starts."""
 CRASHES_MS = 600_000
 SHUT_DOWN_MS = 60_000
 """How long a guest may take to shut down (ms)."""
 CAUSE_MS = 3000
-"""How long to wait for the hypervisor to report why an instance ended (ms). After this time, a crash is assumed."""
+"""How long to wait for the hypervisor to report why an instance stopped (ms). After this time, a crash is assumed."""
 
 
 @dataclass(slots=True)
@@ -58,9 +58,9 @@ class Instance:
     - `definition`: the VM's last definition that every member has received.
     - `arriving`: True if the instance seems to be paused for an incoming migration, after which it runs by itself.
 
-    Ends and failures:
+    Terminations and failures:
     - `ended_at`: when the instance disappeared, while the cause is unknown. `ended_running` is True if it was running then.
-    - `assumed`: True if the last end was counted as a crash only because no cause was reported in time.
+    - `assumed`: True if the last termination was counted as a crash only because no cause was reported in time.
     - `crashes`: the number of crashes since `crashed_at`.
     - `crash_untold`, `pause_untold`: True if the last crash, or the last pause, is not logged yet.
     - `why`: why the last operation failed.
@@ -70,7 +70,7 @@ class Instance:
     - `pause`: why the instance is suspended.
     - `labelled`: True if the instance has the label "paused by its user".
     - `ours`: True if this node requested the suspension.
-    - `woken`: True if an operator ended the user's pause.
+    - `woken`: True if an operator asked to resume the VM that its user had paused.
     - `unseen`: True from a resume by this node until the hypervisor's next report, which may predate the resume.
     - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
     - `again_at`: the earliest time for the next resume or start.
@@ -79,7 +79,7 @@ class Instance:
 
     Shutdown and migration:
     - `asked_at`: when the guest was asked to shut down.
-    - `former`: if the instance ends before this time, the end is attributed to the previous daemon process.
+    - `former`: if the instance stops before this time, the stop is attributed to the previous daemon process.
     - `stopping`: True if an operator wants the VM to stay down.
     - `tried`: the generation and the destination of the last attempted move.
     - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
@@ -154,18 +154,19 @@ class Instance:
 
     @property
     def there(self) -> bool:
-        """Return True if the instance belongs in the inventory: it exists, may exist, or ended for an unknown cause."""
+        """Return True if the instance belongs in the inventory: it exists, may exist, or stopped for an unknown reason."""
         return self.state is not None or self.doubt or self.risky or self.ended_at is not None
 
     def ends_by_us(self, now: Instant) -> bool:
-        """Return True if an end of the instance at `now` results from a shutdown or a destruction that this node requested."""
+        """Return True if this node requested a shutdown or destroy that would explain the instance stopping at `now`."""
         return (
             self.asked_at is not None or now < self.former or (self.ticket is not None and self.operation is Operation.DESTROY)
         )
 
     @property
     def ran(self) -> bool:
-        """True if an unexpected end is a crash: the instance runs, or this node's last operation started or resumed it."""
+        """True if an unexpected stop counts as a crash: the instance is running, or this node has just started
+        or resumed it."""
         return self.state is VmState.RUNNING or (
             self.state is not None and self.operation in (Operation.START, Operation.RESUME)
         )
@@ -270,25 +271,28 @@ class Instance:
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
         self.unseen = self.unheard = False
         self.fresh = 0
-        self.pauses = 0  # the counted pauses belong to the instance that ended
+        self.pauses = 0  # the pause count applied only to the old instance
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
         self.stopping, self.asked_at = False, None
 
     def becomes(self, vm: Vm) -> None:
-        """Reuse this record for a different VM with the same name. Clear the previous VM's end state and failures."""
+        """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
         self.vm, self.ended, self.ended_at, self.assumed = vm, False, None, False
         self.asked_again()
 
     def vanished(self, own: bool, now: Instant) -> None:
-        """Record that the instance is gone. Unless this node ended it (`own`), delay a restart until the cause is reported."""
+        """Record that the instance is gone. Unless this node stopped it (`own`), delay a restart until the
+        cause is reported."""
         if not own and self.state is not None and not self.arriving and not self.stopping:
             leaves = self.operation is Operation.MIGRATE and self.tried is not None
             self.ended_at, self.ended_running = now, self.ran and not leaves
         self.gone()
 
     def explain(self, now: Instant, timing: Timing) -> bool:
-        """Stop waiting for the cause of the instance's end after `CAUSE_MS`, and assume a crash if the VM was running. Return
-        True if the wait ended now."""
+        """Stop waiting to learn why the instance stopped once `CAUSE_MS` has passed. Assume a crash if the VM was running.
+
+        Return True if the wait timed out in this call.
+        """
         if self.ended_at is None or now < self.ended_at + CAUSE_MS:
             return False
         self.ended_at = None
@@ -330,7 +334,7 @@ class Instance:
     def _toward(self, target: Target, generation: int) -> Operation | None:
         match target, self.state:
             case Target.KEEP, None | VmState.SUSPENDED if self.doubt:
-                return Operation.SUSPEND  # confirms that the instance does not run
+                return Operation.SUSPEND  # a successful suspend confirms that the instance is not running
             case Target.SUSPEND | Target.KEEP, _ if self.notes:
                 return Operation.MARK
             case Target.SUSPEND, _:
@@ -342,7 +346,7 @@ class Instance:
             case Target.END, VmState.RUNNING if not self.rogue:
                 return Operation.SHUT_DOWN
             case Target.END, VmState.SUSPENDED if self.busy:
-                return None  # the hypervisor's job ends by itself, and then the VM runs
+                return None  # wait: the VM resumes automatically when the hypervisor's job finishes
             case Target.END, _:
                 return Operation.DESTROY if self.state is not None or self.doubt or self.risky else None
             case Target.RUN, None:

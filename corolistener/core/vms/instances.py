@@ -33,7 +33,7 @@ class Instances:
     """Until this time, no pause is attributed to a user, because the previous daemon process may have requested the pause."""
     held: bool = False
     taken_in: bool = False
-    """This process was admitted to a view whose ledger is committed."""
+    """True if this process was admitted to a view whose ledger is committed."""
     since: Instant | None = None
     """The time at which this node lost the right to run VMs; None while it has that right."""
     defined: dict[VmName, str] = field(default_factory=dict)
@@ -41,19 +41,19 @@ class Instances:
     saved: dict[VmName, int] = field(default_factory=dict)
     """For each VM whose memory the hypervisor has saved: the generation of that memory."""
     undefined: set[VmName] = field(default_factory=set)
-    """VMs that belong here and that a user undefined."""
+    """The VMs that are placed on this node but were undefined by a user."""
     told: Inventory | None = None
     turn: int = 0
-    """Counts the changes of instances."""
+    """A counter that increases whenever an instance changes."""
     begun: int = 0
     """Counts the operations that have begun."""
     upto: int = 0
     """The ledger index of the last change to any VM that runs or is placed on this node. Once this index is committed, the
     placements of all those VMs are committed."""
     waiting: set[VmName] = field(default_factory=set)
-    """The VMs that belong here and do not run, or that are moving. Inventories of other members may affect them."""
+    """The VMs that are placed here but not running, or that are moving. Inventories of other members may affect them."""
     compared: Memo = field(default_factory=Memo)
-    """The inputs for which the inventory was last compared with `told`."""
+    """Cache key: the inputs from which the inventory was last built and compared with the last sent inventory (`told`)."""
     looked: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass."""
 
@@ -76,7 +76,7 @@ class Instances:
         self.compared.clear()
 
     def stop(self, row: Placed, force: bool, now: Instant) -> None:
-        """Shut the VM down, because an operator requests it. `force`: end it without asking its guest."""
+        """Shut down the VM at an operator's request. If `force` is True, destroy it without a guest shutdown."""
         instance = self._requested(row)
         if instance.state is None and not instance.risky:
             instance.ended = row.on
@@ -86,7 +86,7 @@ class Instances:
             instance.asked_at = Instant(now - SHUT_DOWN_MS)
 
     def wake(self, row: Placed) -> None:
-        """Resume a VM that its user suspended, because an operator requests it."""
+        """Resume a VM that its user suspended, at an operator's request."""
         instance = self._requested(row)
         instance.woken, instance.pause = True, Pause.CALL
 
@@ -160,13 +160,13 @@ class Instances:
             self.turn += 1
 
     def gone(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
-        """Record that an instance has ended.
+        """Record that an instance has stopped.
 
-        `by_user` is True if the VM's user ended the instance, and None if the cause is not known yet. These rules apply:
-        - An end that this node requested is not attributed to the user.
-        - If the instance is already recorded as gone, the report does not count as a second end. It is a late report about the
+        `by_user` is True if the VM's user stopped the instance, and None if the cause is not known yet. These rules apply:
+        - A stop that this node requested is not attributed to the user.
+        - If the instance is already recorded as gone, the report does not count as a second stop. It is a late report about the
           earlier instance, even if a start with an uncertain outcome has been attempted since.
-        - Each end has exactly one cause, and the VM is not restarted while this node waits for that cause.
+        - Each stop has exactly one cause, and the VM is not restarted while this node waits for that cause.
         - If an assumed crash turns out, before the next start, to be a shutdown by the user, the crash is no longer counted.
         """
         instance = self.vms.get(name)
@@ -201,7 +201,7 @@ class Instances:
             self.turn += 1
 
     def lost(self) -> None:
-        """Mark all instances as in doubt, because the hypervisor does not answer."""
+        """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
         self.turn += 1
         for instance in self.vms.values():

@@ -51,7 +51,7 @@ def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
 
 
 def saved(instances: Instances, row: Placed, me: NodeId) -> bool:
-    """Return True if the VM's newest memory is saved here: no node has started the VM in a later generation."""
+    """Return True if this node has an up-to-date saved memory image of the VM: no node has started the VM since the save."""
     return row.node == me and instances.saved.get(row.vm.name) == row.generation
 
 

@@ -66,7 +66,7 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
     if now >= instance.paused_at + HOLD_MS:
         instance.pauses = 0
     instance.pauses, instance.paused_at = instance.pauses + 1, now
-    instance.pause_untold = instance.pause is not Pause.PANICKED  # a panic is logged as a crash
+    instance.pause_untold = instance.pause is not Pause.PANICKED  # a guest kernel panic is logged as a crash
     if instance.pause is Pause.PANICKED:
         instance.crashed(now, timing)
     else:

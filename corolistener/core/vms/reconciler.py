@@ -52,7 +52,7 @@ def lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
 
 
 def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
-    """Resume no VM while this node is quarantined (`disallowed`)."""
+    """Keep all VMs suspended while this node is quarantined (`disallowed`)."""
     if s.me in fact.formed.peers and fact.formed.peers[s.me].disallowed:
         s.instances.held = True
 
@@ -186,7 +186,7 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NOBODY):
         s.instances.waiting.add(name)
     operation = instance.next(target, row.generation if row is not None else 0, now)
-    # While the hypervisor does not answer, only the operations that safety needs are tried.
+    # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.
     if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
         _carry_out(s, name, instance, operation, row, now)
 
@@ -209,7 +209,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
 def _by_departure(
     s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, target: Target
 ) -> Target:
-    """Return DESTROY or END if the instance must end because this node is leaving or counts as lost; otherwise `target`."""
+    """Return DESTROY or END if the instance must stop because this node is leaving or counts as lost; otherwise `target`."""
     kept = instance.quiet and rogues.unheard(s, instance, row)
     if instance.quiet and ((given.worthless and not kept) or image_locks.locks(s, name, instance)):
         return Target.DESTROY
@@ -226,8 +226,11 @@ def abandoned(s: VmsScope, now: Instant) -> bool:
 
 
 def _abandoned_at(s: VmsScope) -> Instant | None:
-    """Return when `abandoned` becomes True, None if never. The other members wait one lease longer, because they count from the
-    membership change, which cannot precede our last confirmed heartbeat."""
+    """Return when `abandoned` becomes True, or None if it never does.
+
+    The other members wait one lease period longer before they start this node's VMs. Their timeout starts at the membership
+    change, which cannot precede this node's last confirmed heartbeat.
+    """
     if s.instances.since is None or not s.lease.ever_held or not s.quorum.exclusive:
         return None
     least = least_ms(s)
@@ -235,7 +238,7 @@ def _abandoned_at(s: VmsScope) -> Instant | None:
 
 
 def least_ms(s: VmsScope) -> int | None:
-    """Return the shortest time (ms) from the end of this node's lease to a proof by timeout that the node runs no VM.
+    """Return the shortest timeout (ms), counted from lease expiry, after which other nodes may assume that no VM runs here.
 
     Return None if no proof by timeout is possible.
     """
@@ -260,7 +263,8 @@ def _due(instances: Instances) -> list[Instant]:
 
 
 def _other(s: VmsScope, row: Placed | None) -> Report | None:
-    """Return the instance report of the other node of a move; None if the VM is not moving or that node reports no instance."""
+    """For a moving VM, return the instance report from the other node involved. Return None if there is no move
+    or no report."""
     return (
         member_reports.report_of(s, row.vm.name, row.to if row.node == s.me else row.node)
         if row is not None and row.to

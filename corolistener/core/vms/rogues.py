@@ -1,5 +1,8 @@
-"""Foreign instances, which this daemon must not touch, and rogue instances, which a user started. A VM is foreign if it is not
-in the ledger and must not be adopted, or if it only has the name of a VM in the ledger (safety.md, rules 1 and 9)."""
+"""Detects foreign instances, which this daemon must not touch, and rogue instances, which a user started on the wrong node.
+
+A VM is foreign if it is not in the ledger and must not be adopted, or if it merely shares its name with a VM in the ledger
+(safety.md, rules 1 and 9).
+"""
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
@@ -13,7 +16,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 def judge(s: VmsScope, sure: bool) -> None:
-    """Determine which instances are foreign, and which have the newest memory of their VM.
+    """Determine which instances are foreign, and which hold their VM's latest memory state.
 
     `sure` is True if this node has a lease and an open ledger.
 
@@ -96,7 +99,7 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
 
 
 def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
-    """Return the generation in which an instance without a label has the newest memory of its VM, or 0 if there is none.
+    """Return the generation for which an unlabelled instance holds its VM's latest memory state, or 0 if there is none.
 
     An adopted VM starts with generation 1, and each move to another node raises the generation. So a placement here in the
     expected generation means that no other node has run the VM meanwhile.
@@ -120,7 +123,7 @@ def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) 
     if not row.to or instance.ticket is not None or other is None:
         return False
     mine, theirs = instance.generation == row.generation, other.generation == row.generation
-    if other.state is not VmState.RUNNING:  # a migrated instance keeps its label
+    if other.state is not VmState.RUNNING:  # a migrated instance keeps its generation label
         return other.state is None and s.me == row.to and theirs and not mine
     return not mine if mine is not theirs else s.me == row.node
 

@@ -43,7 +43,7 @@ def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: 
 
 
 def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
-    """Return the reason why a user must not start this VM of the ledger here, or ''."""
+    """Return why a user must not start this managed VM on this node, or '' if the start is allowed."""
     name = row.vm.name
     if s.instances.held:
         return "this node was without a lease, and is not admitted again yet"

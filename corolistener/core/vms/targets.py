@@ -43,7 +43,7 @@ def target_of(
         return Target.KEEP
     if instance.exhausted:
         return Target.DESTROY if instance.state is not None else Target.KEEP
-    # An instance that is starting, or that was adopted just now, has no label yet.
+    # An instance that is starting, or that was adopted just now, has no generation label yet.
     starting = instance.ticket is not None and instance.operation is Operation.START
     unmarked = instance.generation == 0 and (
         instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation

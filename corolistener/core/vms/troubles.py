@@ -17,7 +17,7 @@ LATE_REPORT_MS = 3000
 
 
 def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
-    """Apply the timeouts for ends without a known cause and for recovery from pauses. Log new crashes and pauses."""
+    """Check two timeouts: the wait for the cause of a VM's stop, and recovery after a pause. Log new crashes and pauses."""
     if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
         s.instances.turn += 1
     if instance.crash_untold:
@@ -44,7 +44,7 @@ def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 
 def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
-    """Give up a VM that fails too often, try again after a new placement, and forget a move that has ended."""
+    """Update the failure state: give up on a VM that fails too often, retry after a new placement, and clear finished moves."""
     if (instance.exhausted and instance.exhausted != row.generation) or (instance.failing and row.node != s.me):
         instance.asked_again()
         s.instances.turn += 1
@@ -62,7 +62,7 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
 def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
     if row.on and not row.to and lies and not instance.ended and inventory.saved(s.instances, row, s.me):
-        # The VM was saved, but the event about that was lost. A new start would lose the saved memory.
+        # The VM's memory was saved, but the hypervisor's event was lost. A fresh start would discard the saved memory.
         instance.ended, instance.ended_at = True, None
         s.instances.turn += 1
 
@@ -77,7 +77,7 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
-    """Return `target`, but delay the destruction of an instance that was last seen arriving here: it may run by now."""
+    """Return `target`, but delay destroying the instance of an incoming migration, because the migration may have completed."""
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.spared_until = None
         return target

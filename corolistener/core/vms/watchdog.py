@@ -30,7 +30,7 @@ def feed(s: VmsScope, now: Instant) -> None:
 
 
 def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record the end of the only feed in flight. A failed feed needs no retry, because the next one follows soon."""
+    """Record that the watchdog feed has finished. A failed feed is not retried, because the next feed follows soon."""
     s.watchdog.feeding = None
     return True
 
