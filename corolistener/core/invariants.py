@@ -48,16 +48,16 @@ def _acting_needs_quorum(s: State, actions: list[Action], now: Instant) -> str |
 
 def _acting_means_elected(s: State, actions: list[Action], now: Instant) -> str | None:
     if s.role.acting and (s.elected.master != s.me or s.me not in s.group.peers):
-        return f"acting, master is {s.elected.master}, line {sorted(s.group.peers)}"
+        return f"acting, master is {s.elected.master}, view {sorted(s.group.peers)}"
     return None
 
 
 def _taking_means_acting(s: State, actions: list[Action], now: Instant) -> str | None:
     taking = [a for a in actions if isinstance(a, HoldAddress | TakeLock | TakeDatabase | StartService)]
     if taking and not s.role.acting:
-        return f"not acting, yet {taking[0]}"
+        return f"{taking[0]} on a node that is not the acting master"
     late = [a for a in taking if now >= a.until.not_after]
-    return f"already over: {late[0]}" if late else None
+    return f"the action's permit has already expired: {late[0]}" if late else None
 
 
 def _service_only_when_cleared(s: State, actions: list[Action], now: Instant) -> str | None:
@@ -91,7 +91,7 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
         if row is None and instance is not None:
             row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
         if not admission.may_run_vms(s, now) or s.instances.held or s.replica.ledger.panic is not None:
-            return f"{action} without leave"
+            return f"{action} while this node may not run VMs"
         if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
             continue
         if (
@@ -102,7 +102,7 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
         ):
             return f"{action}, placed {row}"
         if bool(row.to) != isinstance(action, MigrateVm):
-            return f"{action}, and the vm moves: {row}"
+            return f"{action} does not match the VM's move state: {row}"
     return None
 
 
@@ -114,7 +114,7 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
                 return f"the ledger is changed by node {s.me}: acting {s.role.acting}, panic {ledger.panic}"
             here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
             if here:
-                return f"a proof about node {here[0]}, which is here"
+                return f"a proof was proposed for node {here[0]}, although the node is present"
             if why := replica.unlawful(ledger, rows, lambda row, node: member_reports.released(s, row, node)):
                 return why
     return None
@@ -125,7 +125,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
         if isinstance(action, FeedWatchdog):
             leased = action.until is not None and admission.may_run_vms(s, now) and not s.instances.held
             if not leased and not watchdog.suspended(s) and not watchdog.spared(s, now):
-                return "fed without a lease, and not everything is confirmed suspended"
+                return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
     return None
 
 
@@ -142,7 +142,7 @@ def _ends_only_the_unreconciled(s: State, actions: list[Action], now: Instant) -
         if isinstance(action, KillNode):
             peer = s.group.peers.get(action.node)
             if not s.role.acting or peer is None or not peer.disallowed or not eviction.may_be_ended(s, action.node):
-                return f"ends corosync on node {action.node}"
+                return f"evicts node {action.node}, although that is not allowed"
     return None
 
 

@@ -26,7 +26,7 @@ MEND = ": systemctl restart corosync"
 )
 def test_what_runs_is_what_the_file_says(runs: Running, why: str) -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
-    assert foreign(core.state) == "", "nobody has asked yet"
+    assert foreign(core.state) == "", "corosync has not reported its configuration yet"
     core.step(runs, Instant(1))
     assert foreign(core.state) == why
     assert core.status(Instant(1)).foreign == why

@@ -47,17 +47,17 @@ def nodes(*ids: int) -> frozenset[NodeId]:
         (
             ["a on n1 nodes=1", "b on n2 nodes=1 apart=h"],
             {"apart": groups("h")},
-            "the 2 VMs of group h cannot be apart: all they may run on is n1",
+            "the 2 VMs of group h cannot be apart: they may run only on n1",
         ),
         (
             ["a on n1", "b on n1 apart=h", "c on n2 apart=h", "d on n3 apart=h"],
             {"apart": groups("h")},
-            "the 4 VMs of group h cannot be apart: all they may run on is n1, n2, n3",
+            "the 4 VMs of group h cannot be apart: they may run only on n1, n2, n3",
         ),
         (
             ["a on n1 apart=h", "b on n2 apart=h nodes=1,2", "c on n3 apart=h nodes=2"],
             {"nodes": nodes(1, 2)},
-            "the 3 VMs of group h cannot be apart: all they may run on is n1, n2",
+            "the 3 VMs of group h cannot be apart: they may run only on n1, n2",
         ),
     ],
 )

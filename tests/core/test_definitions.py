@@ -33,7 +33,7 @@ def test_it_is_written_then_read_then_told_and_counts_when_it_is_delivered() -> 
     assert said == Multicast(Definition(NAME, SHA, TEXT))
     assert KEY not in definitions.spread
     assert definitions.delivered(said.message, True, out)  # type: ignore[union-attr, arg-type]
-    assert not definitions.delivered(said.message, True, out), "no news"  # type: ignore[union-attr, arg-type]
+    assert not definitions.delivered(said.message, True, out), "already known"  # type: ignore[union-attr, arg-type]
     definitions.tell(NOW, out)
     assert out.take() == []
 
@@ -56,7 +56,7 @@ def test_what_cannot_be_read_is_not_there() -> None:
     definitions.recalled(DefinitionsListed((KEY,)))
     definitions.lacking(Lacking(THIRD, (KEY,)), ME)
     definitions.tell(NOW, out)
-    assert out.take() == [], "another one was asked"
+    assert out.take() == [], "the request was addressed to another node"
     definitions.lacking(Lacking(ME, (KEY,)), ME)
     definitions.tell(NOW, out)
     written(definitions, out, FAILED)
@@ -130,7 +130,7 @@ def test_what_cannot_be_kept_is_remembered_until_it_can() -> None:
     for _ in range(2):
         definitions.defined(Defined(NAME, SHA, b"x" * (TEXT_MOST + 1)), out)
     assert list(definitions.refused) == [NAME]
-    assert [each.code for each in out.take() if isinstance(each, Note)] == [NoteCode.DEFINITION], "told once by the node itself"
+    assert [each.code for each in out.take() if isinstance(each, Note)] == [NoteCode.DEFINITION], "the VM's node logs it once"
     definitions.defined(Defined(NAME, SHA, TEXT), out)
     assert not definitions.refused
     written(definitions, out, FAILED)

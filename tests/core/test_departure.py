@@ -21,5 +21,5 @@ def test_it_empties_first_and_who_asks_twice_has_no_time() -> None:
     assert s.mode is Mode.LEAVING
     departure.asked(s, NOW)
     assert s.mode is Mode.LEAVING
-    assert s.out.take() == [], "it leaves already"
+    assert s.out.take() == [], "the node is already leaving"
     assert s.elected.master == ME

@@ -62,7 +62,7 @@ def test_the_cause_follows(how: str) -> None:
     assert inventory(instances, Ledger(), NodeId(1)).ended == ()
     assert instance.crashes == 1
     assert wanted(instance) is Target.RUN
-    assert not instance.explain(LATER, TIMING), "one end is one crash"
+    assert not instance.explain(LATER, TIMING), "a termination is counted only once"
 
 
 def test_without_a_cause_it_is_a_crash_and_that_is_taken_back_until_it_is_started_again() -> None:
@@ -78,7 +78,7 @@ def test_without_a_cause_it_is_a_crash_and_that_is_taken_back_until_it_is_starte
     assert instance.explain(LATER, TIMING)
     instance.begin(Ticket(1), Operation.START, 3)
     instances.gone(VM.name, True, LATER, TIMING)
-    assert inventory(instances, Ledger(), NodeId(1)).ended == (), "it may be the next instance that is meant"
+    assert inventory(instances, Ledger(), NodeId(1)).ended == (), "the event may refer to the next instance"
 
 
 def test_late_news_of_the_former_one_is_no_end_of_one_whose_start_is_in_doubt() -> None:
@@ -119,7 +119,7 @@ def test_a_migration_that_leaves_is_no_crash() -> None:
     instance.tried = (3, NodeId(2))
     instance.begin(Ticket(1), Operation.MIGRATE, 3)
     vanish(instances, "look")
-    assert instance.ended_at == T0, "its user may have ended it meanwhile"
+    assert instance.ended_at == T0, "the user may have stopped the VM in the meantime"
     instance.end(Outcome(Result.DONE), T0, TIMING)
     assert instance.ended_at is None
     assert not instance.crashes

@@ -25,7 +25,7 @@ def seen(kind: ProofKind | None = None, boot: str = "boot", alive: bool = True) 
 
 
 def test_nothing_is_subtracted_from_the_deadline() -> None:
-    assert deadline_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130, "the example of the page on safety"
+    assert deadline_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130, "the example in docs/safety.md"
     assert deadline_ms(ProofKind.WATCHDOG, UNARMED, TIMING) is None
     assert deadline_ms(ProofKind.SUSPEND, UNARMED, TIMING) == 8_130
     assert deadline_ms(ProofKind.AGENT, ARMED, TIMING) is None
@@ -87,7 +87,7 @@ def test_when_an_operators_word_counts() -> None:
 def test_a_watchdog_that_stands_still_with_its_node_is_no_proof(weak: str, known: bool, counts: bool) -> None:
     accepted = kinds.accepted(Care(weak_watchdogs=known), weak)
     assert (ProofKind.WATCHDOG in accepted) == counts
-    assert {*accepted, ProofKind.WATCHDOG} == set(Care().proofs), "nothing else is lost by that"
+    assert {*accepted, ProofKind.WATCHDOG} == set(Care().proofs), "the other kinds of proof stay valid"
     assert (ProofKind.SUSPEND in kinds.accepted(Care(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
         "a node counts its lease itself"
     )

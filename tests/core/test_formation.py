@@ -54,4 +54,4 @@ def test_who_is_silent(seen: dict[int, int], now: int) -> None:
     made.seen = {NodeId(node): Instant(at) for node, at in seen.items()}
     plain = {node for node, at in seen.items() if node != ME and now >= at + LEASE_MS}
     assert set(made.silent(Instant(now), 50, LEASE_MS, 70)) == plain
-    assert made.silent(Instant(now), 50, None, 70) == (), "without a lease of my own I say nothing of others"
+    assert made.silent(Instant(now), 50, None, 70) == (), "a node without a lease declares no peer absent"

@@ -109,7 +109,7 @@ def test_what_may_not_run_is_suspended_though_it_is_just_being_resumed() -> None
     assert what.next(Target.RUN, 3, T0) is None
     assert what.next(Target.SUSPEND, 3, T0) is Operation.SUSPEND
     what.begin(Ticket(2), Operation.SUSPEND, 3)
-    assert not what.quiet, "the resumption may still be carried out"
+    assert not what.quiet, "the resume may still take effect"
     assert what.next(Target.SUSPEND, 3, T0) is None
     what.end(Outcome(Result.DONE), T0, TIMING)
     assert what.quiet
@@ -124,7 +124,7 @@ def test_what_failed_may_have_worked(operation: Operation, result: Result) -> No
     what.end(Outcome(result), T0, TIMING)
     assert not what.quiet
     assert what.failing
-    assert what.next(Target.RUN, 3, T0) is None, "not at once again"
+    assert what.next(Target.RUN, 3, T0) is None, "the retry waits for the back-off"
     assert what.next(Target.RUN, 3, Instant(T0 + 60_000)) is operation
     assert what.next(Target.SUSPEND, 3, T0) is Operation.SUSPEND
 

@@ -113,7 +113,7 @@ def test_the_service_waits_for_former_masters() -> None:
     core.state.holders.possible = {ME: None, GONE: NOW}
     assert said(core, start) == "service-only-when-cleared"
     core.state.duties.service.failures = 1
-    assert said(core, start) == "", "it was cleared when it was tried first"
+    assert said(core, start) == "", "only the first start attempt is checked"
     core.state.duties.service.failures, core.state.holders.possible = 0, {OTHER: None}
     assert said(core, start) == "service-only-when-cleared"
 

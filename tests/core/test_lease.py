@@ -86,14 +86,14 @@ def test_another_ring_begins_anew_but_the_right_stays() -> None:
     assert found.valid(Instant(1700))
     assert found.send(Instant(1600), 500) == 3
     found.came_back(2)
-    assert found.in_flight == 1600, "the heartbeat of the former ring is not mine any more"
+    assert found.in_flight == 1600, "a heartbeat from the previous ring is ignored"
 
 
 def test_votes_not_heads() -> None:
     heavy = Quorum(RingId(4, N1), True, 3, {N1: 1, N2: 1, N3: 3})
     assert not heavy.holds({N1, N2})
     assert heavy.holds({N3})
-    assert not Quorum().holds({N1, N2, N3}), "before votequorum has spoken nothing is a quorum"
+    assert not Quorum().holds({N1, N2, N3}), "there is no quorum before votequorum's first report"
     device = Quorum(RingId(4, N1), True, 2, {N1: 1, N2: 1}, device=1)
     assert device.holds({N1})
-    assert not device.trusts({N1}), "a device remembers nothing"
+    assert not device.trusts({N1}), "a quorum device has no record of earlier views"

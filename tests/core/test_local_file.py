@@ -51,10 +51,10 @@ def test_asked_for_until_it_is_here() -> None:
     assert node.aim(2) == [Multicast(Wanted(FILES[2].id, OTHER))]
     assert node.ask(1) == []
     assert node.ask(ASK_AGAIN_MS, NodeId(5), NodeId(3)) == [Multicast(Wanted(FILES[2].id, NodeId(3)))]
-    assert node.text(3) == [], "a text that nobody asked for"
+    assert node.text(3) == [], "a file that was not requested is ignored"
     (install,) = node.text(2)
     assert isinstance(install, InstallConfig)
-    assert node.text(2) == [], "one writing at a time"
+    assert node.text(2) == [], "only one write runs at a time"
     assert node.ask(9 * ASK_AGAIN_MS) == []
     node.finish(install.ticket, done(2))
     assert node.local_file.file == FILES[2].id
@@ -185,7 +185,7 @@ def test_a_file_below_what_corosync_runs_with_gets_a_version_above_it() -> None:
     (install,) = node.finish(prepare.ticket, Outcome(Result.DONE, cluster=FILES[6], text=b"text"))
     assert isinstance(install, InstallConfig)
     said = node.finish(install.ticket, done(6))
-    assert [type(action).__name__ for action in said] == ["Note"], "nobody is asked to reload"
+    assert [type(action).__name__ for action in said] == ["Note"], "no reload is requested"
     node.local_file.bump_version(6, (ME,), Instant(2), node.out)
     assert node.out.take() == []
 

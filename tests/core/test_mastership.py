@@ -34,7 +34,7 @@ def test_an_election_that_another_one_follows_at_once_is_settled_in_one_go() -> 
     )
     step = s.group.epoch.step
     reactions.take(s, mastership.choose(s), NOW)
-    assert s.elected.master == ME, "not the third one, for whom it would stand back no more"
+    assert s.elected.master == ME, "this node is now eligible and outranks the third node"
     assert s.group.epoch.step == step + 2
     reactions.take(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.group.epoch.step) == (ME, step + 2)
@@ -53,11 +53,11 @@ def test_what_a_former_process_left_is_let_go_as_soon_as_it_is_clear_who_is_mast
     core = acting()
     s = core.state
     s.mode, s.role.acting, s.elected.master = Mode.ADOPTING, False, OTHER
-    assert mastership._decided(s, NOW), "another one is"
+    assert mastership._decided(s, NOW), "another node is master"
     s.elected.master = None
     assert not mastership._decided(s, NOW)
     s.adopt_until = NOW
-    assert mastership._decided(s, NOW), "it has taken too long to find out"
+    assert mastership._decided(s, NOW), "the wait for a master has timed out"
     s.adopt_until, s.quorum.quorate = None, False
     assert mastership._decided(s, NOW), "this partition has no quorum"
 

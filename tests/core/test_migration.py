@@ -105,7 +105,7 @@ def test_that_nothing_came_is_believed_only_when_it_is_said_after_the_end(source
     s = line(ROW, source=source)
     s.planning.in_transit_since[A.name] = Instant(0)
     assert outcome(s, lost, LATE) == ASKED
-    assert A.name not in s.planning.in_transit_since, "and from then on its hypervisor's news have their time"
+    assert A.name not in s.planning.in_transit_since, "the wait for late hypervisor reports starts again"
     assert outcome(line(ASKED, source=source, target=has(at=replace(VERSION, index=0))), lost, LATE) is None
 
 

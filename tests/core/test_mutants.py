@@ -23,7 +23,7 @@ def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4, asked_at=NOW)
     assert Instant(NOW + SHUT_DOWN_MS) in reconciler.deadline(s)
     s.instances.vms[A.name] = Instance(A, asked_at=NOW)
-    assert Instant(NOW + SHUT_DOWN_MS) not in reconciler.deadline(s), "it is gone"
+    assert Instant(NOW + SHUT_DOWN_MS) not in reconciler.deadline(s), "the instance no longer exists"
 
 
 def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:

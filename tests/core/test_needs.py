@@ -79,7 +79,7 @@ def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
     assert placed.reason.passed == (Refusal(Obstacle.NEED, 1, "bridge a"),)
     (owed,) = plan([big], [], [vm]).owed
     assert owed.refusals == (Refusal(Obstacle.NEED, 1, "bridge a"),)
-    assert plan([big], [], [replace(vm, later=())]).owed == (), "an older node has not said what it needs"
+    assert plan([big], [], [replace(vm, later=())]).owed == (), "an older daemon reports no needs for its VMs"
 
 
 # -- the cluster

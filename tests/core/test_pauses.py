@@ -54,7 +54,7 @@ def test_its_users_pause_is_kept_labelled_and_told() -> None:
     instances, instance = made()
     paused(instances)
     assert inventory(instances, Ledger(), NodeId(1)).instances[0].pause == "user"
-    assert step(instance) is Operation.MARK, "the next process of the daemon shall know it"
+    assert step(instance) is Operation.MARK, "a label records the pause for the next daemon process"
     done(instance, Operation.MARK)
     paused(instances, Pause.USER)
     assert step(instance) is None
@@ -95,7 +95,7 @@ def test_an_operator_ends_it_whatever_the_label_says() -> None:
     runs(instances, Pause.USER)
     assert step(instance) is Operation.MARK
     paused(instances, Pause.CALL)
-    assert instance.pause is Pause.USER, "a new one"
+    assert instance.pause is Pause.USER, "the user has paused the VM again"
 
 
 def test_what_this_node_suspended_is_its_own() -> None:
@@ -109,7 +109,7 @@ def test_what_this_node_suspended_is_its_own() -> None:
     instance.end(Outcome(Result.TIMED_OUT), T0, TIMING)
     runs(instances)
     paused(instances)
-    assert instance.pause is Pause.CALL, "the call came late"
+    assert instance.pause is Pause.CALL, "the timed-out suspend took effect late"
 
 
 @pytest.mark.parametrize("known", ["no lease", "young", "found"])
@@ -138,7 +138,7 @@ def test_what_the_hypervisor_is_busy_with_is_left_alone_but_is_not_quiet(pause: 
     instances, instance = made()
     paused(instances, pause)
     assert step(instance) is None
-    assert not instance.quiet, "it goes on by itself"
+    assert not instance.quiet, "the VM may resume automatically"
     assert step(instance, Target.SUSPEND) is Operation.SUSPEND
     assert step(instance, Target.END) is None
     done(instance, Operation.SUSPEND)
@@ -186,7 +186,7 @@ def test_one_that_has_panicked_is_a_crash_and_started_anew() -> None:
     done(instance, Operation.RESUME)
     paused(instances, Pause.PANICKED)
     assert instance.crashes == 2
-    assert step(instance) is None, "later the second time"
+    assert step(instance) is None, "the second restart waits for a back-off"
     assert step(instance, now=instance.again_at) is Operation.DESTROY
 
 

@@ -393,7 +393,7 @@ def test_everything_starts_once_and_in_order(placed: list[Placement], parallel: 
     left, started = list(placed), list[Placement]()
     while left:
         now = due(left, (), parallel)
-        assert now, "nothing starts, and nothing ever would"
+        assert now, "deadlock: no VM may start"
         started += now
         left = [each for each in left if each not in now]
     orders = [each.vm.start_order for each in started]

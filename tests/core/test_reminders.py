@@ -49,7 +49,7 @@ def test_many_vms_are_one_line() -> None:
     (note,) = told(one, one.state.remind_at)
     fields = dict(note.fields)
     assert fields["vms"] == str(NAMES_MOST + 2)
-    assert fields["names"].endswith(", v6, v7 and 2 more"), "by name"
+    assert fields["names"].endswith(", v6, v7 and 2 more"), "the VMs are sorted by name"
 
 
 def test_a_definition_that_cannot_be_kept_is_reported_to_all() -> None:
@@ -60,7 +60,7 @@ def test_a_definition_that_cannot_be_kept_is_reported_to_all() -> None:
         ((seen,), _) = vms_of(core(teller, node).state, Selection(frozenset({VmName("a")})))
         assert "262144 at most" in seen.unkept
         assert counts_of(core(teller, node).state)[1] == {"unkept": 1}
-        assert seen.placed.vm.definition, "the older one stays"
+        assert seen.placed.vm.definition, "the previous definition is kept"
 
 
 @pytest.mark.parametrize("before", [[], ["vm create a on n2", "settle", "vm stop a", "settle"]], ids=["new", "shut-down"])

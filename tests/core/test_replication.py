@@ -32,7 +32,7 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
     assert record.rows.placed == (row,)
     assert not s.replica.behind
     replication._write(s, NOW)
-    assert s.out.take() == [], "one after the other"
+    assert s.out.take() == [], "only one write runs at a time"
 
 
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, 9), st.booleans()), max_size=12), st.integers(1, 5))

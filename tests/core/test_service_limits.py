@@ -61,7 +61,7 @@ def test_a_handover_has_longer_until_the_lease_ends() -> None:
     service_limits.bound(s, planned=False, now=Instant(4_000))
     assert s.role.kill_at == 5_500
     service_limits.bound(s, planned=True, now=Instant(4_100))
-    assert s.role.kill_at == 5_500, "never later than it was"
+    assert s.role.kill_at == 5_500, "the kill deadline is never postponed"
 
 
 def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> None:
@@ -96,11 +96,11 @@ def test_who_is_declared_absent_in_a_round_is_unattended_if_it_may_be_serving() 
         reactions.take(s, view_changes.absent_delivered(s, Absent(s.group.ring, node)), Instant(0))
     formed = form({N1: replace(hello(), claims=(N2,))}, s.group.ring)
     possible_holders.view_formed(s, ViewFormed(formed), Instant(0))
-    assert s.holders.unattended == {N2}, "of the third nobody thinks that it may be serving"
+    assert s.holders.unattended == {N2}, "the third node is not a possible holder of the service"
     assert not s.holders.absent
     again = form({N1: hello(), N2: replace(hello(), holding=True)}, s.group.ring)
     possible_holders.view_formed(s, ViewFormed(again), Instant(0))
-    assert not s.holders.unattended, "its daemon has spoken"
+    assert not s.holders.unattended, "the node's daemon has sent a Hello"
 
 
 def hello(epoch: Epoch = NOWHERE) -> Hello:
@@ -156,7 +156,7 @@ def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None
     ability.probed(s, Probed(("/tmp: read-only",)), Instant(40_000))
     ability.probed(s, Probed(), Instant(41_000))
     ability.proceed(s, Instant(70_999))
-    assert s.ability.unable, "it came back meanwhile"
+    assert s.ability.unable, "the problem recurred, which restarted the recovery period"
     ability.proceed(s, Instant(71_000))
     assert s.ability.unable == ""
     said = [each.message for each in s.out.take() if isinstance(each, Multicast) and isinstance(each.message, Able)]

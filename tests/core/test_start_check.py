@@ -48,7 +48,7 @@ def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None
 def test_a_node_that_was_without_a_lease_waits_until_it_is_admitted() -> None:
     teller = cluster("vm create a on n1", "settle", "cut n1 | n2 n3", "advance 20s", "heal")
     until(teller, lambda: core(teller, 1).state.lease.valid(Instant(teller.w.clock(NodeId(1)))))
-    assert "is not admitted again yet" in objection(teller, 1)
+    assert "has not been readmitted yet" in objection(teller, 1)
     teller.play(["settle"])
     assert objection(teller, 1) == ""
 
@@ -101,7 +101,7 @@ def test_a_vm_is_its_uuid_whatever_it_is_called() -> None:
     teller = cluster("vm create a on n1", "settle")
     assert objection(teller, 1, "renamed", "uuid-of-a") == ""
     assert objection(teller, 2, "renamed", "uuid-of-a") == "a belongs on node 1"
-    taken = "another VM of this name is in the cluster's care, with UUID uuid-of-a"
+    taken = "another VM of this name is managed by the cluster, with UUID uuid-of-a"
     assert [objection(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
 
 
@@ -114,7 +114,7 @@ def test_a_name_is_free_when_its_vm_is_gone_everywhere() -> None:
 
 def test_nobody_writes_to_the_disk_of_a_vm_in_care() -> None:
     teller = cluster("vm create a on n1", "settle")
-    assert objection(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "a disk of it belongs to a, which is in the cluster's care"
+    assert objection(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "a disk of it belongs to a, which the cluster manages"
     assert objection(teller, 1, A, "uuid-of-a", (A,)) == "", "its own disk"
     teller.play(["vm stop a", "advance 5s"])
     assert objection(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "", "it is shut down, and may be rescued"

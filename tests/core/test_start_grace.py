@@ -58,7 +58,7 @@ def test_a_link_begins_the_wait_anew_and_not_for_ever() -> None:
     assert fences(teller) == 0, "the wait runs from the last sign of life"
     teller.w.observe(N1, Linked((N3,)))
     teller.play(["advance 30s"])
-    assert fences(teller) == 1, "five times the wait is the most"
+    assert fences(teller) == 1, "the wait is limited to five grace periods"
 
 
 def test_without_a_quorum_nobody_waits_so_the_wait_begins_anew() -> None:
@@ -76,7 +76,7 @@ def test_a_restarted_daemon_learns_from_the_others_whom_they_have_met() -> None:
     )
     assert state(teller).fencing.met == {N1, N2, N3}
     teller.play(["advance 4s"])
-    assert fences(teller) == 1, "n3 was seen, and is lost: nobody waits"
+    assert fences(teller) == 1, "n3 was seen before it was lost, so it gets no grace period"
 
 
 @pytest.mark.parametrize("grace_ms", [0, 1])

@@ -52,7 +52,7 @@ def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
     assert (instance.vm.uuid, instance.ended, instance.exhausted, instance.crashes) == ("ours", False, 0, 0)
     instance.ended = True
     rogues.judge(s, sure=True)
-    assert instance.ended, "its own end counts"
+    assert instance.ended, "a shutdown of the ledger's own VM is recorded"
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_what_nobody_knows_is_named_when_the_next_process_spares_nothing(leased:
     s.lease.ever_held, s.replica.stored = leased, stored
     assert names(s) == [A.name] * named
     s.replica.blank = False
-    assert names(s) == [A.name], "a process that began with a ledger spares nothing"
+    assert names(s) == [A.name], "a daemon that started with a ledger reports all VMs"
 
 
 @pytest.mark.parametrize("stored", [Version(), Version(1, 1, 0)])

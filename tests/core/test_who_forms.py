@@ -237,7 +237,7 @@ def test_who_was_absent_before_the_first_hello_is_not_waited_for_by_any_of_them(
         assert group.complete
         found.append(group.close_round(NOW))
         group.hello(NodeId(3), BASE, NOW)
-        assert not group.complete, "now it speaks, and a new round waits for all"
+        assert not group.complete, "the Hello starts a new state exchange, which waits for all members"
     assert found[0] == found[1]
     assert set(found[0].peers) == nodes(1, 2)
 

@@ -119,7 +119,7 @@ def test_a_doubted_node_is_as_one_that_remembers_nothing(versions: list[tuple[Ve
     s = state(*versions)
     assert (witnesses.obstacle(s, replication.enough, replication.told) == "") == opens
     s.replica.trusted = True
-    assert witnesses.obstacle(s, replication.enough, replication.told) == "", "an operator's order opens it with what is here"
+    assert witnesses.obstacle(s, replication.enough, replication.told) == "", "an operator can force the ledger to open"
     assert max(witnesses.versions(s).values()) == max(version for version, _ in versions)
 
 

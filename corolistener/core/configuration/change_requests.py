@@ -72,7 +72,7 @@ def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.transaction.queue) >= QUEUE_MOST:
-        why = "the master has no right to act now" if not s.role.acting else "too many changes are waiting"
+        why = "the master is not allowed to act at the moment" if not s.role.acting else "too many changes are waiting"
         s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
         return
     s.transaction.queue.append(Request(cause_of(message.change), message.change, sender, message.request))

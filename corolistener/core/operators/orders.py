@@ -77,7 +77,7 @@ def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant)
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
-        why = "the master has no right to act now" if not s.role.acting else "too many orders are waiting"
+        why = "the master is not allowed to act at the moment" if not s.role.acting else "too many requests are queued"
         s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
     else:
         s.requests.queue.append((sender, message))
@@ -214,7 +214,7 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
         raise Refusal("no-proof", why)
     for other in s.group.present:
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
-            raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: it has to be destroyed there first")
+            raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: destroy that instance first")
     if why := inputs.fits(s, anew.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
     s.out.note(NoteCode.VM_PLACED, vm=name, node=node, was=anew.node, generation=anew.generation)

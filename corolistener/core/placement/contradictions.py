@@ -61,7 +61,7 @@ def _contradiction(vms: Mapping[VmName, Vm], vm: Vm, nodes: Collection[NodeId], 
         choices = [_allowed(part, nodes) for part in members]
         there = set[NodeId]().union(*choices)
         if len(members) > len(there) or not _spread(choices):
-            return f"the {len(members)} VMs of group {group} cannot be apart: all they may run on is {_listed(there, names)}"
+            return f"the {len(members)} VMs of group {group} cannot be apart: they may run only on {_listed(there, names)}"
     return ""
 
 

@@ -90,7 +90,7 @@ def immovable(s: LedgerScope, row: Placed) -> str:
     if report.unmanaged:
         return f"it is not managed any more: {report.unmanaged}"
     if report.pause == Pause.USER.value:
-        return f"its user has suspended it, and `{commands.about_vm('start', row.vm.name)}` ends that"
+        return f"its user has suspended it, and `{commands.about_vm('start', row.vm.name)}` resumes it"
     return report.immovable
 
 

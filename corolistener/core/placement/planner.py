@@ -87,13 +87,13 @@ def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable
     nodes, lost = tuple(nodes), tuple(lost)
     vms = {vm.name: vm for vm in lost}
     if len(vms) < len(lost):
-        raise ValueError("a vm is lost twice")
+        raise ValueError("a lost VM is listed twice")
     if len({each.node for each in nodes}) < len(nodes):
-        raise ValueError("a node is there twice")
+        raise ValueError("a node is listed twice")
     there = [(each.vm, each.node) for each in running]
     for vm, _ in there:
         if vm.name in vms:
-            raise ValueError(f"vm {vm.name} is lost and running")
+            raise ValueError(f"VM {vm.name} is listed as both lost and running")
     account = Account(nodes)
     account.hold(there)
     placements: list[Placement] = []

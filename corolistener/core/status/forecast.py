@@ -32,7 +32,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Fore
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     if not s.quorate or not s.replica.open:
-        raise RequestRefused("no-quorum", "this node is in no quorum that agrees on who runs what; nothing can be planned")
+        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
     sources = {name: row.node for name, row in s.replica.ledger.placements.items() if row.node in nodes}
     quorate = drained or s.quorum.holds(set(s.group.present) - nodes)
     return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate)

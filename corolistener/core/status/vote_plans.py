@@ -59,7 +59,7 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
     if count > STEPS_MOST:
         raise RequestRefused("bad-request", f"that changes {count} votes: change at most {STEPS_MOST} at a time")
     if count and roster.two_node:
-        raise RequestRefused("unsafe", "with two_node, each node has one vote: first take two_node out of corosync.conf")
+        raise RequestRefused("unsafe", "with two_node, each node has one vote: first remove two_node from corosync.conf")
     for node in sorted(wanted, key=lambda node: (not roster.seats[node].member, node)):
         while votes[node] != wanted[node]:
             before = dict(votes)
@@ -81,7 +81,7 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
     total = max(sum(votes.values()) for votes in lists)
     if 2 * here <= total or 2 * (here + roster.cast) <= total + roster.device:
         why = f"the members would have {here} of {total + roster.device} votes during this change, which costs the quorum"
-        mend = "first start the nodes that are off, or take their votes with `corolistener expected`"
+        mend = "first start the nodes that are off, or remove their votes with `corolistener expected`"
         if all(seat.member for seat in roster.seats.values()):
             mend = "first give another node more votes, with `corolistener votes`"
         raise RequestRefused("unsafe", f"{why}: {mend}")
@@ -99,11 +99,11 @@ def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
     """Raise RequestRefused if this node must not stop corosync on `node`."""
     seat = roster.seats.get(node)
     if seat is None or seat.presence is Presence.DEAD:
-        raise RequestRefused("no-such-node", f"node {node} is not in the ring: `corolistener nodes` lists those that are")
+        raise RequestRefused("no-such-node", f"node {node} is not in the ring: see `corolistener nodes`")
     if node == roster.me:
         raise RequestRefused("refused", f"node {node} is this node: use `corolistener leave --force`")
     if len(roster.seats) == 2 and node < roster.me:
-        why = "of two nodes only the lower id may remove the other, so that they cannot remove each other"
+        why = "in a two-node cluster only the lower id may remove the other, so that they cannot remove each other"
         raise RequestRefused("refused", f"{why}: type `corolistener leave --force` on node {node}")
     if roster.quorate and not forced and roster.present - seat.entry.votes < roster.needed:
         raise RequestRefused("unsafe", f"without node {node} there is no quorum, and all VMs pause: --force does it anyway")

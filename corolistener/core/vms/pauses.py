@@ -14,7 +14,7 @@ TROUBLES = {
     Pause.IO_ERROR: "I/O error",
     Pause.PANICKED: "its system has crashed",
     Pause.WATCHDOG: "its own watchdog has stopped it",
-    Pause.OTHER: "it does not stay resumed",
+    Pause.OTHER: "it pauses again after each resume",
 }
 """Pauses that count as failures. OTHER counts only if this node has just resumed the VM."""
 HOLD_MS = 60_000

@@ -26,7 +26,7 @@ def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: 
     row = rows.get(s.replica.ledger.names.get(uuid, name))
     if row is not None and not row.vm.is_same(uuid):
         if not member_reports.vacant(s, row):
-            return f"another VM of this name is in the cluster's care, with UUID {row.vm.uuid}"
+            return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}"
         row = None
     if row is not None:
         if not admission.may_run_vms(s, now):
@@ -46,13 +46,13 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     """Return why a user must not start this managed VM on this node, or '' if the start is allowed."""
     name = row.vm.name
     if s.instances.held:
-        return "this node was without a lease, and is not admitted again yet"
+        return "this node lost its lease and has not been readmitted yet"
     if row.frozen:
         return f"{name} is frozen: it {row.frozen}"
     if not replication.is_committed(s, name, replication.committed(s)):
-        return f"where {name} belongs is not on the disks of a majority yet"
+        return f"the placement of {name} is not on the disks of a majority of nodes yet"
     if instance is not None and row.node == s.me and instance.exhausted == row.generation:
-        return f"this node has given {name} up, and another one may be starting it"
+        return f"this node has given {name} up after repeated failures, and another node may be starting it"
     if row.to:
         arriving = row.to == s.me and row.live
         return "" if arriving else f"{name} is on its way from node {row.node} to node {row.to}"
@@ -63,4 +63,4 @@ def _writes(s: VmsScope, row: Placed) -> str:
     """Return the reason why other VMs must not write to this VM's disks, or '' if this VM is shut down everywhere."""
     peers = [s.group.peers[node].inventory for node in s.group.present]
     there = any(said.instance_of(row.vm) is not None for said in peers)
-    return f"a disk of it belongs to {row.vm.name}, which is in the cluster's care" if row.on or there else ""
+    return f"a disk of it belongs to {row.vm.name}, which the cluster manages" if row.on or there else ""
