@@ -4,13 +4,14 @@ scripts/corolistener starts this file with SIGINT blocked, and without Python's 
 sys.path yet.
 """
 
-import _signal  # type: ignore[import-not-found]  # `signal` takes longer to import than `-l` takes in all
+import _signal  # type: ignore[import-not-found]  # importing `signal` takes longer than a whole `corolistener -l`
 import sys
 
 if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
     _signal.signal(_signal.SIGINT, _signal.SIG_DFL)  # Ctrl-C during the imports exits at once, without a traceback
 _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGINT,))
-sys.stdout, sys.stderr = sys.stdout or open("/dev/null", "w"), sys.stderr or open("/dev/null", "w")  # noqa: SIM115 - closed
+# Python sets a standard stream to None if its descriptor is closed at startup.
+sys.stdout, sys.stderr = sys.stdout or open("/dev/null", "w"), sys.stderr or open("/dev/null", "w")  # noqa: SIM115
 if sys.flags.no_site:
     sys.path.append(__file__.rpartition("/corolistener/")[0])
     if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so the dependencies are Debian packages too

@@ -1,4 +1,4 @@
-"""What cffi hands out, as far as this room uses it. Types only: there is no such module at run time."""
+"""Type stubs for the cffi objects that this package uses. This module does not exist at run time."""
 
 from collections.abc import Callable
 from types import TracebackType
@@ -8,10 +8,10 @@ F = TypeVar("F", bound=Callable[..., None])
 T = TypeVar("T")
 
 class CData:
-    """Anything of C's."""
+    """Any C value wrapped by cffi."""
 
 class Array(CData, Generic[T]):
-    """A C array, or a pointer to one or many."""
+    """A C array, or a pointer to one or more elements."""
     def __getitem__(self, index: int, /) -> T: ...
 
 class Integers(Array[int]):

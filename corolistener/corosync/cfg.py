@@ -169,7 +169,7 @@ class Cfg(Handle):
 
 
 def _address(address: Address) -> str:
-    """sockaddr_in or sockaddr_in6 as text."""
+    """Convert a sockaddr_in or sockaddr_in6 to an address string."""
     if ffi.cast("struct sockaddr *", address.address).sa_family == lib.AF_INET6:
         in6 = ffi.addressof(ffi.cast("struct sockaddr_in6 *", address.address), "sin6_addr")
         return socket.inet_ntop(socket.AF_INET6, ffi.buffer(in6)[:])

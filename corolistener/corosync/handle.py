@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     Arguments = TypeVarTuple("Arguments")
 
 MOST_AT_ONCE = 64
-"""The maximum number of callbacks in one dispatch(), so that many messages cannot block the caller's other work."""
+"""The maximum number of callbacks in one dispatch(), so that a burst of messages cannot block the caller's other work."""
 
 
 class Inbox:
@@ -135,7 +135,7 @@ class Handle:
 
 
 def text(raw: bytes) -> str:
-    """Bytes from C as str. `encoded` converts them back without loss, even if they are not UTF-8."""
+    """Decode bytes from C to str. `encoded` converts them back without loss, even if they are not UTF-8."""
     return raw.decode("utf-8", "surrogateescape")
 
 

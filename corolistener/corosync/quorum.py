@@ -91,7 +91,7 @@ class Quorum(Handle):
         self._call(lib.quorum_trackstart, flags)
 
     def trackstop(self) -> None:
-        """Stop tracking. There is no error if there was no trackstart()."""
+        """Stop tracking. Succeeds even if trackstart() was never called."""
         self._call(lib.quorum_trackstop)
 
 

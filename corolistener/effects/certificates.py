@@ -22,7 +22,7 @@ PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"
 """The first line of each file that we write. PEM parsers skip it. debian/corolistener.postrm also checks for it."""
 QEMU_GROUPS = ("libvirt-qemu", "qemu")
-"""The group in which QEMU runs by default: on Debian, and elsewhere."""
+"""The default group of QEMU processes: first on Debian, then on other distributions."""
 LISTENERS = ("virtproxyd", "libvirtd")
 """The daemons that may serve libvirt's TLS port."""
 RELOAD_S = 30.0
@@ -41,7 +41,7 @@ class Credentials(NamedTuple):
         return [PKI / name for name in (self.ca, *self.certificates, *self.keys)]
 
     def foreign(self) -> Path | None:
-        """The first file that corolistener has not made, None if there is no such file."""
+        """Return the first file that corolistener did not create, or None if there is no such file."""
         return next((path for path in self.paths() if _is_foreign(path)), None)
 
 
@@ -60,7 +60,7 @@ ALL = (LIBVIRT, QEMU)
 
 
 def ours() -> list[Credentials]:
-    """Return the programs whose certificates corolistener has made on this node."""
+    """Return the programs whose certificates on this node were created by corolistener."""
     return [each for each in ALL if each.foreign() is None and any(path.exists() for path in each.paths())]
 
 

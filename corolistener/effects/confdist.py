@@ -30,7 +30,7 @@ from corolistener.ids import NodeId
 
 
 class Corosync(Protocol):
-    """The requests to corosync. They raise CorolistenerError, CsError or OSError."""
+    """The interface for requests to corosync. The methods raise CorolistenerError, CsError or OSError."""
 
     async def reload(self, version: int, names: Sequence[str]) -> None:
         """Make corosync on every node reload its file, and wait until the local corosync uses `version`.
@@ -103,7 +103,7 @@ class ConfigFile:
         return b""
 
     async def _renumber(self, before: bytes) -> None:
-        """Give corosync the version number of the file that replaced `before`, unless the change needs a reload."""
+        """Update the version number in the running corosync after `before` was replaced, unless the change needs a reload."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
             after = await detached(self.versions.read)
             old, new, ours = config_id(before), config_id(after), self._ours

@@ -77,7 +77,7 @@ class Version:
 
 
 class Versions:
-    """One corosync.conf and its kept versions. Blocks: call it in a thread, or in a program that has nothing else to do.
+    """A corosync.conf and its saved versions. The methods block, so do not call them from an event loop.
 
     If the path is a symbolic link, each call uses the file to which the link points at that time.
     """
@@ -101,7 +101,7 @@ class Versions:
         return _kept(self._target(), version)
 
     def log(self) -> list[Version]:
-        """The kept versions, oldest first, and then the file itself. Raises ConfigError if one cannot be read."""
+        """Return the saved versions, oldest first, followed by the current file. Raises ConfigError if a file is unreadable."""
         here = self.present()
         return [version for version in self.earlier() if version.id != here.id] + [here]
 
@@ -113,12 +113,12 @@ class Versions:
         return Version(config_id(text, str(self.path)), self.path, modified, True)
 
     def earlier(self) -> list[Version]:
-        """The kept versions, oldest first. Raises ConfigError if one cannot be read."""
+        """Return the saved versions, oldest first. Raises ConfigError if a file is unreadable."""
         target = self._target()
         return [_version(target, version) for version in _kept_versions(target)]
 
     def undone(self) -> list[Undone]:
-        """The rollbacks of kept versions, oldest first. Damaged records are left out. Raises ConfigError."""
+        """Return the rollback records of the saved versions, oldest first. Skips damaged records. Raises ConfigError."""
         target, found = self._target(), []
         for version in _kept_versions(target):
             with contextlib.suppress(ConfigError, msgspec.DecodeError):
@@ -189,7 +189,7 @@ class Versions:
         return tuple((key, value) for key, value in told.items() if value)
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
-        """Restore the kept file `previous` if the present file is still `config`; otherwise change nothing.
+        """Restore the saved version `previous` if the current file is still `config`; otherwise change nothing.
 
         Returns facts for the log entry. Raises ConfigError if `previous` is not kept, EffectError if it cannot be written.
         """
@@ -225,7 +225,7 @@ def _kept_path(target: Path, version: int | str) -> Path:
 
 
 def _kept_versions(target: Path) -> list[int]:
-    """The kept versions, lowest first. Raises ConfigError if the directory cannot be read."""
+    """Return the numbers of the saved versions in ascending order. Raises ConfigError if the directory cannot be read."""
     prefix = f"{target.name}."
     try:
         names = os.listdir(target.parent)
@@ -251,7 +251,7 @@ def _version(target: Path, version: int) -> Version:
 
 
 def _present(target: Path) -> bytes | None:
-    """The file's bytes, None if there is no file. Raises OSError."""
+    """Return the content of the file, or None if it does not exist. Raises OSError."""
     try:
         return files.read(target, TEXT_MOST)[0]
     except FileNotFoundError:
@@ -276,7 +276,7 @@ def _put(target: Path, path: Path, text: bytes, owner: files.Owner) -> None:
 
 
 def _prune(target: Path, newest: Path) -> None:
-    """Remove all but the last ten kept files. Errors are ignored, because the new file is already in place."""
+    """Remove all but the last ten saved copies. Errors are ignored, because the new file is already in place."""
     with contextlib.suppress(OSError, ConfigError):
         others = [path for version in _kept_versions(target) if (path := _kept_path(target, version)) != newest]
         for path in others[: max(0, len(others) + 1 - KEPT_MOST)]:
@@ -285,7 +285,7 @@ def _prune(target: Path, newest: Path) -> None:
 
 
 def _parsed(text: bytes | None) -> ConfigId | None:
-    """The id of a file; None if there is no file or if it cannot be parsed."""
+    """Return the configuration id of a corosync.conf, or None if the file is missing or cannot be parsed."""
     if text is None:
         return None
     try:
@@ -295,7 +295,7 @@ def _parsed(text: bytes | None) -> ConfigId | None:
 
 
 def _readable(path: Path) -> tuple[bytes, float]:
-    """A file's bytes and its modification time in seconds. Raises ConfigError, MissingError if there is no such file."""
+    """Return a file's content and modification time in seconds. Raises ConfigError (MissingError if the file is missing)."""
     try:
         text, look = files.read(path, TEXT_MOST)
     except FileNotFoundError as error:

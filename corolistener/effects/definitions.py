@@ -32,12 +32,12 @@ PREFIX = "vm-"
 
 
 def checksum(text: bytes) -> str:
-    """The name of a definition: the SHA-256 of its text in hex."""
+    """Return the SHA-256 of a definition's text in hex. This checksum identifies the definition."""
     return hashlib.sha256(text).hexdigest()
 
 
 class Definitions:
-    """The definition store in `directory`, which is created with the first definition."""
+    """The definition store in `directory`. The directory is created when the first definition is stored."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -62,11 +62,11 @@ class Definitions:
                 os.utime(self._path(name, definition))
 
     async def close(self) -> None:
-        """Accept no more calls. Writes that have been requested are completed."""
+        """Stop accepting calls. Pending writes are still completed."""
         self._thread.shutdown(wait=False)
 
     def text(self, name: VmName, definition: str) -> bytes:
-        """The text of a definition. Raises EffectError if it is not here or if it is damaged."""
+        """Return the text of a definition. Raises EffectError if the definition is missing or damaged."""
         path = self._path(name, definition)
         try:
             text, _ = files.read(path, TEXT_MOST, follow=False)

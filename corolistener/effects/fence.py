@@ -23,7 +23,7 @@ from corolistener.ids import NodeId
 LINK_S, LOOK_S = 5.0, 0.1
 """How long a link may stay connected after the agent reports "off", and the interval between two checks of the link."""
 END_S = 4.0
-"""Upper bound for the time that a program needs to end after its timeout (effects/programs)."""
+"""Maximum time needed to terminate a program after its timeout has expired (effects/programs)."""
 ON, OFF = 0, 2
 SHOWN = 300
 """Maximum length of an agent's last output line in a report, in characters."""
@@ -90,7 +90,7 @@ class FenceAgents:
         self._at_work: dict[NodeId, Agent] = {}
 
     def configure(self, agents: Sequence[Agent], names: Mapping[NodeId, str]) -> None:
-        """Use these agents and names from the next action on."""
+        """Set the fence agents and node names for subsequent actions."""
         self._agents, self._names = tuple(agents), dict(names)
 
     async def close(self) -> None:
@@ -100,7 +100,7 @@ class FenceAgents:
         self._programs.close()
 
     def nodes(self) -> tuple[NodeId, ...]:
-        """The nodes that can be fenced from here, sorted; never this node."""
+        """Return the sorted ids of the nodes that this node can fence. This node itself is never included."""
         return tuple(sorted(node for node in self._names if node != self._me and self._levels(node)))
 
     def longest_ms(self) -> int:
@@ -230,7 +230,7 @@ class FenceAgents:
 
 
 def _blotted(text: str, options: Sequence[tuple[str, str]]) -> str:
-    """The text with the values of options masked."""
+    """Return the text with the agent's option values masked."""
     secrets = {value for key, value in options if value and (len(value) >= TELLTALE or SECRET.search(key))}
     for value in sorted(secrets, key=len, reverse=True):
         text = text.replace(value, "***")

@@ -61,7 +61,7 @@ def put(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool 
 
 
 def sync(path: Path) -> None:
-    """Sync a file and its name to the disk. Raises OSError."""
+    """Sync a file and its directory entry to disk. Raises OSError."""
     with naming(path), opened(path, os.O_RDONLY) as descriptor:
         os.fsync(descriptor)
     sync_directory(path.parent)
@@ -109,5 +109,5 @@ def naming(path: Path) -> Iterator[None]:
 
 
 def words(error: OSError, path: Path) -> str:
-    """An error message for a person: the file (`path` if the error names none) and the system's reason."""
+    """Return a human-readable error message: the file name (`path` if the error has no file name) and the system's reason."""
     return f"{error.filename or path}: {error.strerror or error}"

@@ -1,7 +1,8 @@
-"""Runs work that may hang in a thread of its own.
+"""Runs calls that may hang, each in its own thread.
 
-asyncio.to_thread shares few threads among all its users. One external system that hangs (a name server, a disk) therefore stops
-the others, and keeps the process from ending. Here each call has its own thread, and the process does not wait for it at exit.
+asyncio.to_thread shares a small thread pool among all callers. A single hanging system (a name server, a disk) could exhaust
+that pool, block all other calls, and prevent the process from exiting. Here each call has its own thread, and the process does
+not wait for that thread at exit.
 """
 
 import asyncio

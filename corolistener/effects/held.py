@@ -41,7 +41,7 @@ class Held:
     invocation: str = ""
     database: Mapping[str, str] = field(default_factory=dict)
     facts: Mapping[str, str] = field(default_factory=dict)
-    """The facts from the settings that are passed to every hook."""
+    """Values from the settings that are passed to every hook."""
 
 
 class Claim:
@@ -63,7 +63,7 @@ class Claim:
         os.ftruncate(self._descriptor, len(content))
 
     def drop(self) -> None:
-        """Remove the file, because nothing is held any more."""
+        """Remove the file, because this node no longer holds any duty."""
         self._path.unlink(missing_ok=True)
 
     def close(self) -> None:

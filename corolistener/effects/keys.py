@@ -42,7 +42,7 @@ def load_keys(paths: Sequence[Path] = KEY_PATHS) -> tuple[Key, ...]:
 
 
 def load_key(paths: Sequence[Path] = KEY_PATHS) -> bytes:
-    """The key to use. Raises ConfigError as `load_keys` does."""
+    """Return the shared key that is in use. Raises ConfigError as `load_keys` does."""
     return load_keys(paths)[0].secret
 
 
@@ -116,7 +116,7 @@ def offer(path: Path, key: Key) -> None:
 
 
 def switch(path: Path, key: Key) -> None:
-    """Use the offered key. The old one stays valid. Raises ConfigError, EffectError."""
+    """Switch to the new key that `offer` has stored. The old key stays valid. Raises ConfigError or EffectError."""
     if (old := load_key([path])) != key.secret:
         with _changing(path):
             _put(_previous_of(path), old, MODES[key.name], replace=True)
@@ -124,7 +124,7 @@ def switch(path: Path, key: Key) -> None:
 
 
 def retire(path: Path) -> None:
-    """End a rotation: only the key at `path` stays. Raises EffectError."""
+    """Finish a rotation: remove all keys except the key at `path`. Raises EffectError."""
     with _changing(path), contextlib.suppress(FileNotFoundError):
         _previous_of(path).unlink(missing_ok=True)
         next_of(path).unlink(missing_ok=True)
@@ -158,7 +158,7 @@ def _put(path: Path, key: bytes, mode: int, replace: bool) -> None:
 
 
 def role(path: Path) -> str:
-    """The purpose of a key by its file name: "authkey" is corosync's own, any other name is ours."""
+    """Return the role of a key file: "authkey" is corosync's key, and any other file name is corolistener's key."""
     return "authkey" if path.name == "authkey" else "key"
 
 

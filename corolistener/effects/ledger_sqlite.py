@@ -34,7 +34,7 @@ from corolistener.wire import rows
 
 NAME = "ledger.sqlite"
 COMPANIONS = ("", "-wal", "-shm", "-journal")
-"""Suffixes of the files that SQLite uses: the database itself and the files beside it."""
+"""Suffixes of the files that SQLite uses: the database itself and its companion files."""
 APPLICATION = 0x434C4C44
 """SQLite's `application_id` of a ledger file: "CLLD" in ASCII."""
 SCHEMA = 1
@@ -52,7 +52,7 @@ T = TypeVar("T")
 
 
 class Damaged(Exception):
-    """The file contains no ledger, or a damaged one."""
+    """The file does not contain a ledger, or the ledger is corrupt."""
 
 
 class LedgerFile:
@@ -122,7 +122,7 @@ class LedgerFile:
         return recalled
 
     def _absent(self) -> bool:
-        """Whether the file certainly does not exist."""
+        """Return True only if the file definitely does not exist."""
         try:
             os.lstat(self.path)
         except (FileNotFoundError, NotADirectoryError):
@@ -170,7 +170,7 @@ class LedgerFile:
             self.aside.append((copy, "it belongs to another cluster"))
 
     def _free(self, what: str) -> Path:
-        """An unused path beside the file."""
+        """Return an unused path in the same directory as the ledger file."""
         return next(path for n in range(1, 1 << 30) if not os.path.lexists(path := Path(f"{self.path}.{what}-{n}")))
 
     def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
@@ -207,7 +207,10 @@ class LedgerFile:
             raise EffectError(action, why) from error
 
     def _opened(self) -> sqlite3.Connection:
-        """The open file. A damaged or foreign file is set aside first. Raises OSError, sqlite3.Error, EffectError."""
+        """Return the open database.
+
+        A damaged or foreign file is set aside first. Raises OSError, sqlite3.Error, EffectError.
+        """
         if self._db is None:
             try:
                 self._db = self._open()
@@ -269,7 +272,10 @@ class LedgerFile:
         return self._db
 
     def _ours(self) -> tuple[int, int]:
-        """Set the file's mode to 0600 and return its device and inode. Raises Damaged unless it is a regular file of ours."""
+        """Set the file's mode to 0600 and return its device and inode.
+
+        Raises Damaged unless it is a regular file that we own.
+        """
         look = os.lstat(self.path)
         if not stat.S_ISREG(look.st_mode) or look.st_uid != os.geteuid():
             raise Damaged("it is not a regular file of ours")

@@ -26,7 +26,7 @@ class Memory:
         self._thread = ThreadPoolExecutor(1, "memory")
 
     async def recall(self) -> LedgerRecalled:
-        """The ledger on disk. Raises ConfigError or EffectError if it cannot be determined (see `LedgerFile.recall`)."""
+        """Load the ledger from disk. Raises ConfigError or EffectError if it cannot be read (see `LedgerFile.recall`)."""
         return await self._in_thread(self._file.recall)
 
     async def perform(self, action: Record) -> Outcome:

@@ -16,7 +16,7 @@ from corolistener.ids import NodeId
 ARP_TABLE, ARP_COMPLETE = Path("/proc/net/arp"), 0x2
 ARP_S = 1.0
 DISCARD = 9
-"""The UDP port whose service drops everything (RFC 863)."""
+"""The UDP port of the discard service (RFC 863)."""
 
 
 def own_addresses() -> Found:

@@ -12,7 +12,7 @@ NAME = "managed"
 
 
 def keep(state: str, lines: Iterable[str]) -> None:
-    """Replace the content of the list by these lines. It is on disk when this returns. Blocks. Raises EffectError."""
+    """Replace the list with these lines, and sync it to disk. Blocks. Raises EffectError."""
     path = Path(state, NAME)
     text = "".join(f"{line}\n" for line in sorted(set(lines)))
     try:

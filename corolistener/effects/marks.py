@@ -107,7 +107,7 @@ class Counter:
                 os.close(descriptor)
 
     def read(self) -> tuple[str, Version]:
-        """The serial and the version; ('', Version()) if there is no valid file."""
+        """Return the stored serial number and ledger version, or ('', Version()) if the file is missing or invalid."""
         with contextlib.suppress(OSError, ValueError, msgspec.DecodeError):
             descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
             try:

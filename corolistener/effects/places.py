@@ -82,7 +82,7 @@ def planted(state: str, locks: str) -> Iterator[tuple[str, str]]:
 
 
 def _inside(directory: Path) -> Iterator[tuple[str, str]]:
-    """The problems of the entries in the state directory. A subdirectory is checked, but not its content."""
+    """Check the entries of the state directory for problems. Subdirectories are checked, but not their contents."""
     told = 0
     try:
         entries = sorted(directory.iterdir())
@@ -97,7 +97,7 @@ def _inside(directory: Path) -> Iterator[tuple[str, str]]:
 
 
 def stranger(path: Path) -> str | None:
-    """Return why the file at `path` cannot have been created by this program. Blocks.
+    """Check whether another user may have planted the file at `path`, and return the reason for suspicion. Blocks.
 
     Returns None if the file passes all checks or does not exist.
     """

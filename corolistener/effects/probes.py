@@ -52,11 +52,11 @@ class Probes:
         self._thread = ThreadPoolExecutor(1, "probes")
 
     async def first(self) -> Event:
-        """The result of the first check, at the start."""
+        """Run the first check at startup and return its result."""
         return Probed(await self._look())
 
     async def run(self) -> None:
-        """Repeat the check for ever."""
+        """Repeat the check periodically until cancelled."""
         while True:
             await asyncio.sleep(EVERY_S)
             self._observe(Probed(await self._look() + self._known()))

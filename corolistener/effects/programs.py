@@ -1,4 +1,4 @@
-"""Runs programs for effects (hooks, fence agents), reads their stderr, and ends them with their child processes.
+"""Runs programs for effects (hooks, fence agents), reads their stderr, and terminates them with their child processes.
 
 A program runs in its own session, without terminal, without our descriptors, in an otherwise clean environment, and without our
 protection from the OOM killer. Its stdout is discarded. The program must exit, but may leave background processes running. If
@@ -15,9 +15,9 @@ from contextlib import contextmanager
 
 GRACE_S = 2.0
 DEATH_S = 1.0
-"""How long to wait for a killed process to end. A process that hangs in the kernel does not end, and is left alone."""
+"""How long to wait for a killed process to exit. A process that is stuck in the kernel is abandoned after this time."""
 SILENCE_S = 0.2
-"""How long to wait for stderr after a program has ended. Processes that it left running may keep stderr open for ever."""
+"""How long to wait for stderr to close after a program has exited. Its background processes may keep stderr open forever."""
 STDERR_BYTES = 4096
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8"}
 REMEDIES = {
@@ -28,7 +28,7 @@ REMEDIES = {
 
 
 class Programs:
-    """The programs of one effect that still run, or whose stderr is still open."""
+    """Tracks the programs that an effect has started, until they have exited and their stderr is closed."""
 
     def __init__(self) -> None:
         self._programs: set[Program] = set()
@@ -43,9 +43,9 @@ class Programs:
         stdin: bytes,
         ended: "Callable[[Program], None]" = lambda program: None,
     ) -> "Program":
-        """Run a program to its end, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
+        """Run a program to completion, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
 
-        Even if this call is cancelled, it waits for the program to end and then calls `ended`.
+        Even if this call is cancelled, it waits for the program to exit and then calls `ended`.
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
@@ -72,7 +72,7 @@ class Programs:
                 await _end(program)
             await asyncio.wait((program.silent,), timeout=SILENCE_S)
         finally:
-            if not program.exited.done():  # the loop itself is ending, or the process hangs in the kernel
+            if not program.exited.done():  # the event loop is shutting down, or the process is stuck in the kernel
                 program.signal(signal.SIGKILL)
                 await asyncio.wait((program.exited,), timeout=DEATH_S)
                 program.close()
@@ -94,7 +94,7 @@ def remedy(error: OSError, table: str) -> str:
 
 
 def how(code: int) -> str:
-    """How a program ended: its exit status, or the signal that ended it."""
+    """Describe how a program terminated: with an exit status, or by a signal."""
     return f"signal {-code}" if code < 0 else f"exit {code}"
 
 
@@ -150,12 +150,12 @@ class Program:
         return True
 
     def lines(self) -> list[str]:
-        """The lines in the last STDERR_BYTES of stderr that are not empty, without control characters."""
+        """Return the non-empty lines in the last STDERR_BYTES of stderr, without control characters."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
         return list(filter(None, ("".join(char for char in line if char.isprintable()).strip() for line in lines)))
 
     def last_line(self) -> str:
-        """The last of `lines`, or ''."""
+        """Return the last non-empty line of stderr, or ''."""
         return next(reversed(self.lines()), "")
 
     def close(self) -> None:
@@ -190,11 +190,11 @@ def _expose(pid: int) -> None:
         with open(f"/proc/{pid}/oom_score_adj", "w") as setting:
             setting.write("0")
     except OSError:
-        pass  # the process has already ended
+        pass  # the process has already exited
 
 
 async def _end(program: Program) -> None:
-    """End a program and its whole group: first with SIGTERM, then with SIGKILL."""
+    """Terminate a program and its process group: first with SIGTERM, then with SIGKILL."""
     program.signal(signal.SIGTERM)
     if not await _gone(program, GRACE_S):
         program.signal(signal.SIGKILL)
@@ -202,7 +202,7 @@ async def _end(program: Program) -> None:
 
 
 async def _gone(program: Program, limit_s: float) -> bool:
-    """Whether the whole process group ended within this time."""
+    """Wait for the whole process group to exit. Returns False on timeout."""
     loop = asyncio.get_running_loop()
     end = loop.time() + limit_s
     while not (program.exited.done() and not program.signal(0)):

@@ -1,6 +1,6 @@
 """`config pull`: fetches the newest corosync.conf from the other nodes before corosync starts. The protocol: wire/pull.
 
-A node that was away asks every other node in its own file, on all ring addresses at once. It takes the highest version from a
+A returning node queries every other node in its own file, on all ring addresses at once. It takes the highest version from a
 node with the shared key. If no node answers in time, corosync starts with the present file: when all nodes start together, it
 is normal that there is no cluster yet.
 
@@ -175,9 +175,10 @@ class Asker:
 
 
 def pull(wanted: Pull) -> PullResult:
-    """Fetch the newest file and install it. Blocks for at most `timeout_s`, plus the time that the disk needs.
+    """Fetch the newest file and install it. Blocks for at most `timeout_s`, plus the time for disk I/O.
 
-    Raises ConfigError (own file or key unusable), RequestRefused (invalid token), EffectError (the disk).
+    Raises ConfigError if the local file or key is unusable, RequestRefused if the token is invalid, and EffectError on a disk
+    error.
     """
     found, local = _asked(wanted)
     if not found.answers:
@@ -189,9 +190,9 @@ def pull(wanted: Pull) -> PullResult:
 
 
 def compare(wanted: Pull) -> PullResult:
-    """Ask as `pull` does, but install nothing. `chosen` is the other nodes' file if it is newer than the local file.
+    """Query the other nodes like `pull`, but install nothing. `chosen` is their file if it is newer than the local file.
 
-    Raises ConfigError (own file or key unusable), RequestRefused (invalid token).
+    Raises ConfigError if the local file or key is unusable, and RequestRefused if the token is invalid.
     """
     found, local = _asked(wanted)
     if not found.answers:
@@ -254,7 +255,7 @@ def _local(wanted: Pull) -> Local | None:
 
 
 def _addresses(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
-    """The addresses of each node to ask. May look names up, for at most LOOK_UP_S."""
+    """Return the addresses of each node to query. Resolving host names takes at most LOOK_UP_S."""
     if wanted.source or local is None:
         return [(wanted.source,)]
     here = wanted.me or node_here(local.facts.nodes)
@@ -278,7 +279,7 @@ async def _ask_all(
 
 
 async def _ask_node(addresses: tuple[str, ...], asker: Asker, answers: list[Answered], failures: dict[str, str]) -> None:
-    """Ask one node on all its addresses at once. Its first authentic answer is enough."""
+    """Query one node on all its addresses in parallel, and use the first authenticated answer."""
     failures.update(dict.fromkeys(addresses, "no answer in time"))
     asked = [asyncio.create_task(_ask(address, asker)) for address in addresses]
     try:
@@ -296,7 +297,7 @@ async def _ask_node(addresses: tuple[str, ...], asker: Asker, answers: list[Answ
 
 
 async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
-    """The authentic answer from one address, or (address, reason of the failure)."""
+    """Query one address. Returns the authenticated answer, or (address, reason) on failure."""
     try:
         return await _exchange(address, asker)
     except PeerError as error:
@@ -384,7 +385,10 @@ def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
 
 
 async def receive(reader: asyncio.StreamReader, most: int) -> bytes:
-    """The body of one frame. Raises PeerError (longer than `most`), EOFError, OSError."""
+    """Read one frame and return its body.
+
+    Raises PeerError if it is longer than `most`, and EOFError or OSError on I/O errors.
+    """
     size = wire.length(await reader.readexactly(wire.LENGTH_BYTES), most)
     return await reader.readexactly(size)
 
@@ -395,7 +399,7 @@ def printable(text: str) -> str:
 
 
 def _settled(found: PullResult, wanted: Pull, local: Local | None) -> PullResult:
-    """Decide between the local file and the answers, and install the result. Raises EffectError."""
+    """Choose between the local file and the files from other nodes, and install the chosen file. Raises EffectError."""
     best, warnings = _newest(found.answers)
     found = replace(found, warnings=tuple(warnings))
     regardless = wanted.force or bool(wanted.token)

@@ -45,7 +45,7 @@ async def _connect(place: Place, timeout_s: float) -> Reached:
             _, writer = await asyncio.open_connection(*place)
     except ConnectionRefusedError:
         return Reached.CLOSED
-    except OSError:  # also TimeoutError
+    except OSError:  # this includes TimeoutError
         return Reached.SILENT
     writer.transport.abort()
     return Reached.OPEN

@@ -2,7 +2,7 @@
 
 The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets the facts as JSON on stdin, and
 as text in COROLISTENER_* variables of an otherwise clean environment. Exit status 0 means done, and 75 means try again later.
-Any other status is a failure, and the last line on stderr gives the reason. effects/programs runs and ends hooks.
+Any other status is a failure, and the last line on stderr gives the reason. effects/programs runs and kills hooks.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from corolistener.effects.programs import how, remedy
 from corolistener.errors import EffectError
 
 STARTED = "service.started"
-"""A file in the run directory that exists from before a start of the service until a stop or a kill has succeeded."""
+"""A marker file in the run directory. It is created before the service starts, and removed after a successful stop or kill."""
 STATUS_S = 10.0
 KILL_S = 2.0
 """Timeout for each of the two ways to kill the service: killing the marked processes, and running the hook's `kill`."""
@@ -87,7 +87,7 @@ class Service:
         self._running = Running()
 
     def configure(self, programs: Programs, database: Mapping[str, str], facts: Mapping[str, str] | None = None) -> None:
-        """Use these programs, this database and these facts from the next action on. Earlier failures are forgotten."""
+        """Set the hooks, database settings and hook variables for subsequent actions. Clears the recorded failures."""
         self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
         self._failed.clear()
 
@@ -103,7 +103,7 @@ class Service:
         self._running.close()
 
     async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
-        """Carry out one action of lane `service`. Cancelling it ends the hook. Raises EffectError if the hook cannot be run."""
+        """Carry out one action of lane `service`. Cancelling terminates the hook. Raises EffectError if the hook cannot run."""
         if isinstance(action, StartService):
             self._record(started=True)
         outcome = await self._perform(action)
@@ -112,12 +112,12 @@ class Service:
         return outcome
 
     def started(self) -> bool:
-        """Return whether this daemon or an earlier one of this boot has started the service, and no stop has succeeded."""
+        """Return whether any daemon has started the service since boot, without a successful stop afterwards."""
         return self._started is not None and os.path.exists(self._started)
 
     def _record(self, started: bool) -> None:
         if self._started is not None:
-            with contextlib.suppress(OSError):  # the next daemon then relies on the hook's `status` alone
+            with contextlib.suppress(OSError):  # without the marker file, the next daemon relies on the hook's `status`
                 self._started.touch(0o600) if started else self._started.unlink()
 
     async def _perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
@@ -262,7 +262,7 @@ class Service:
         return hook.code, hook.last_line()
 
     def inputs(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
-        """Return the variables and the standard input of a hook. `more`: the facts of this call."""
+        """Return the environment variables and the standard input for a hook. `more` has the values specific to this call."""
         facts: dict[str, Fact] = {"action": verb, "corosync_conf": self._corosync_conf, "service_unit": self._programs.unit}
         facts |= {**self._facts, **more}
         variables = {f"COROLISTENER_{name.upper()}": _text(fact) for name, fact in facts.items() if not isinstance(fact, list)}

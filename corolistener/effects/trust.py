@@ -25,7 +25,7 @@ LINKS_MOST = 40
 """The number of symbolic links that the kernel follows in one path."""
 OTHERS_WRITE = stat.S_IWGRP | stat.S_IWOTH
 SHEBANG_MOST = 256
-"""Bytes of a program's first line that the kernel reads."""
+"""The maximum length of a shebang line that the kernel reads, in bytes."""
 
 
 def objection(path: str | Path) -> str | None:
@@ -57,7 +57,7 @@ def read(path: str | Path, most: int) -> bytes:
 
 
 def objections(programs: Iterable[str]) -> list[ConfigError]:
-    """An error for each program that is not trusted itself, or whose interpreter (first line) is not trusted. Blocks."""
+    """Report an error for each program that is untrusted, or whose shebang names an untrusted interpreter. Blocks."""
     found = []
     for program in dict.fromkeys(programs):
         why = objection(program)

@@ -7,7 +7,7 @@ from corolistener.effects import files
 from corolistener.errors import EffectError
 
 MOST = 1 << 20
-"""Longest file in bytes that can be restored."""
+"""Maximum size in bytes of a file that can be restored."""
 
 
 def restorer(path: Path) -> Callable[[], None]:

@@ -30,7 +30,7 @@ keep every processor busy."""
 
 
 class Mode(Enum):
-    """Whether a watchdog must exist, is used if it exists, or is never armed."""
+    """The watchdog mode: required, used if available, or never armed."""
 
     REQUIRED = "required"
     AUTOMATIC = "automatic"

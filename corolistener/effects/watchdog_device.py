@@ -47,7 +47,7 @@ REMEDIES = {
 
 
 class DeviceFile:
-    """The watchdog behind `path`. See effects.watchdog.Device."""
+    """The watchdog device at `path`. Implements effects.watchdog.Device."""
 
     def __init__(self, path: str = "/dev/watchdog") -> None:
         self._path = path

@@ -1,4 +1,4 @@
-"""The three descriptions of each C library agree: the compiled functions, the type stub, and the calls in our code."""
+"""Checks that the compiled functions, the type stub and the calls in our code are consistent for each C library."""
 
 import ast
 import importlib
@@ -38,7 +38,7 @@ def test_the_stubs_names_of_types_are_cs(library):
     compiled = importlib.import_module(f"corolistener.corosync._{library}")
     tree = ast.parse((ROOM / f"_{library}.pyi").read_text())
     names = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
-    types = {name for name in names if name.endswith(("*", "[]"))}  # the others are names of fields
+    types = {name for name in names if name.endswith(("*", "[]"))}  # the remaining strings are field names
     assert types
     for name in types:
         assert compiled.ffi.typeof(name)

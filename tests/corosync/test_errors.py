@@ -1,4 +1,4 @@
-"""Every status of corotypes.h becomes its exception."""
+"""Each status code in corotypes.h is raised as the matching exception."""
 
 import pickle
 import re

@@ -13,7 +13,10 @@ NUMBER, DESCRIPTOR, NONBLOCKING = 77, 5, 4
 
 
 class Fake:
-    """A library whose `dispatch` follows a script: it returns a status, raises an exception, and delivers anything else."""
+    """A fake library whose `dispatch` follows a script.
+
+    Each item is a status to return, an exception, or a value to deliver.
+    """
 
     def __init__(self, *script, fd_status=OK):
         self.script, self.fd_status, self.finalized = list(script), fd_status, []
@@ -39,7 +42,7 @@ class Fake:
         return OK
 
     def callback(self, handle, step):
-        """Call `copy` like cffi: the first frame of the traceback is the callback's own."""
+        """Call `copy` as cffi would, so that a traceback starts at the frame of the callback."""
         try:
             self.copy(handle, step)
         except BaseException as failure:  # noqa: BLE001

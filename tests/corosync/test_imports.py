@@ -1,4 +1,4 @@
-"""Modules that the bindings import: `corolistener -l` without a daemon pays for each of them."""
+"""Checks which modules the bindings import, because each import slows down `corolistener -l` when no daemon runs."""
 
 import subprocess
 import sys

@@ -34,7 +34,7 @@ def names(directory: Path) -> list[str]:
 
 
 def mount_small(directory: Path, bytes_free: int) -> None:
-    """Mount a disk of that size (bytes) on the directory."""
+    """Mount a file system of the given size in bytes on the directory."""
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={bytes_free}", "small", str(directory)], check=True, timeout=30)
 
 
@@ -68,7 +68,7 @@ def calls_of(work: Callable[[], object]) -> list[str]:
 
 
 def failing(number: int, for_good: bool, code: int = errno.EIO) -> Callable[[str, str], None]:
-    """Return a disk whose call `number` fails, and with `for_good` all later ones too. `close` always works."""
+    """Simulate a disk on which system call `number` fails. With `for_good`, all later calls fail too, except `close`."""
     count = iter(range(1 << 30))
 
     def notice(event: str, name: str) -> None:
@@ -82,7 +82,10 @@ def failing(number: int, for_good: bool, code: int = errno.EIO) -> Callable[[str
 
 
 def killed_at(number: int, work: Callable[[], object]) -> bool:
-    """Run `work` in a child process that is killed at its event `number` (before or after a call). False if it ended before."""
+    """Run `work` in a child process, and kill the child at event `number`. Returns False if the child finished earlier.
+
+    Each system call counts as two events: one before the call and one after it.
+    """
     child = os.fork()
     if child == 0:
         count = iter(range(1 << 30))

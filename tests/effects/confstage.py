@@ -1,4 +1,4 @@
-"""One node's directory with a corosync.conf, and the lane `config` that works on it."""
+"""Test setup: one node's directory with a corosync.conf, and the effect of lane `config` that manages this file."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -24,13 +24,13 @@ async def no_reload(version: int) -> None:
 
 
 def unjudged(old: bytes, new: bytes) -> str:
-    """Accept every file. The files of these tests belong to no machine; tests/lab/test_config.py asks a real corosync."""
+    """Accept every file, because the test files do not match a real machine. tests/lab/test_config.py uses a real corosync."""
     return ""
 
 
 @dataclass
 class Corosync:
-    """A corosync that records what it is told: the versions, and the names that it looks up at a reload."""
+    """A fake corosync that records the requested versions, and the host names that a reload would resolve."""
 
     reloads: Callable[[int], Awaitable[None]] = no_reload
     names: list[str] = field(default_factory=list)
@@ -46,7 +46,7 @@ class Corosync:
 
 @dataclass
 class Here:
-    """One node's directory, with version 5 of the file."""
+    """One node's configuration directory, which starts with version 5 of corosync.conf."""
 
     directory: Path
     reload: Callable[[int], Awaitable[None]] = no_reload

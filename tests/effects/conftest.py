@@ -1,4 +1,4 @@
-"""Stations: network namespaces that a test creates, and that disappear with the test however it ends."""
+"""Fixtures for network tests. A station is a network namespace that is removed after the test, even if the test crashes."""
 
 import asyncio
 import ctypes
@@ -51,7 +51,7 @@ def in_thread(work: Callable[[], T]) -> T:
     def inside() -> None:
         try:
             results.append(work())
-        except BaseException as failure:  # noqa: BLE001 - raised again where the test can see it
+        except BaseException as failure:  # noqa: BLE001 - re-raised in the test's thread
             failures.append(failure)
 
     thread = threading.Thread(target=inside)
@@ -63,7 +63,7 @@ def in_thread(work: Callable[[], T]) -> T:
 
 
 def in_mounts_of_its_own(work: Callable[[], T], *empty: str) -> T:
-    """Run a function with its own mounts, which disappear with it. The directories `empty` are empty there."""
+    """Run a function in a temporary mount namespace, in which the directories listed in `empty` appear empty."""
 
     def inside() -> T:
         assert libc.unshare(CLONE_NEWNS) == 0, os.strerror(ctypes.get_errno())
@@ -76,7 +76,7 @@ def in_mounts_of_its_own(work: Callable[[], T], *empty: str) -> T:
 
 
 async def eventually(condition: Callable[[], T], limit_s: float = LIMIT_S) -> T:
-    """Return the first true value of `condition`. Fails after a long timeout."""
+    """Poll `condition` and return its first truthy result. Fails after a long timeout."""
     end = time.monotonic() + limit_s
     while not (value := condition()):
         assert time.monotonic() < end, "it never became true"
@@ -85,7 +85,10 @@ async def eventually(condition: Callable[[], T], limit_s: float = LIMIT_S) -> T:
 
 
 class Station:
-    """A network namespace. Its holder process ends when this process ends, and the namespace disappears with it."""
+    """A network namespace, kept alive by a helper process.
+
+    The helper exits with the test process, which removes the namespace.
+    """
 
     def __init__(self) -> None:
         self._holder = subprocess.Popen(
@@ -99,7 +102,7 @@ class Station:
         self.ip("link set lo up")
 
     def close(self) -> None:
-        """End the holder process, and with it the namespace."""
+        """Terminate the helper process, which removes the namespace."""
         assert self._holder.stdin is not None
         self._holder.stdin.close()
         self._holder.wait(10)
@@ -149,7 +152,7 @@ class Station:
         return self.call(lambda: asyncio.run(asyncio.wait_for(work, 4 * LIMIT_S)))
 
     def call(self, work: Callable[[], T]) -> T:
-        """Run a function in the namespace. It runs in a thread, because single threads enter a network namespace."""
+        """Run a function in the namespace. A separate thread is used, because the network namespace is set per thread."""
 
         def inside() -> T:
             with open(f"/proc/{self.pid}/ns/net") as namespace:
@@ -179,7 +182,7 @@ class Segment:
         )
 
     def plug(self) -> None:
-        """Create the bridge, and connect the peer's wire to it."""
+        """Create the bridge, and connect the peer's network device to it."""
         self.node.ip(
             f"link add vmbr0 address {NODE_MAC} type bridge forward_delay 0",
             "link set wire1 master vmbr0",
@@ -189,7 +192,7 @@ class Segment:
 
 @pytest.fixture
 def station() -> Iterator[Callable[[], Station]]:
-    """Return a function that creates stations for one test."""
+    """Return a function that creates network namespaces (`Station`) for one test."""
     if os.geteuid() != 0:
         pytest.skip("needs root to make network namespaces")
     made: list[Station] = []
@@ -205,7 +208,7 @@ def station() -> Iterator[Callable[[], Station]]:
 
 @pytest.fixture
 def segment(station: Callable[[], Station]) -> Segment:
-    """A node and a peer on one wire."""
+    """A node and a peer on the same network segment."""
     return Segment(station(), station())
 
 
@@ -234,26 +237,26 @@ async def opened(cloud: CloudAddress | None, **options: Any) -> AsyncIterator[tu
 
 
 def ghostly(cloud: CloudAddress) -> bytes:
-    """Return an announcement of `cloud` by a station that does not exist."""
+    """Return a frame that announces `cloud` from the MAC address of a nonexistent machine."""
     return announcement(ip_address(cloud.ip), bytes.fromhex(GHOST.replace(":", "")))
 
 
 def speak(segment: Segment, *frames: bytes) -> None:
-    """Let the peer send raw frames."""
+    """Send raw frames from the peer."""
     with segment.peer.packets(0, "wire0") as found:
         for frame in frames:
             found.send(frame)
 
 
 class Ear:
-    """Collects the MACs that announce `cloud` to the peer. `announces` does not use our own code for such frames."""
+    """Collects the MAC addresses that announce `cloud` to the peer. Frames are parsed independently of the code under test."""
 
     def __init__(self, segment: Segment, cloud: CloudAddress) -> None:
         self._socket, self._cloud = segment.peer.packets(ETHERTYPE[cloud], "wire0"), cloud
         self.macs: list[str] = []
 
     def listen(self) -> list[str]:
-        """Return all MACs so far."""
+        """Return all MAC addresses collected so far."""
         while True:
             try:
                 frame = self._socket.recv(2048)
@@ -263,7 +266,7 @@ class Ear:
                 self.macs.append(mac)
 
     def announces(self, frame: bytes) -> str | None:
-        """Return the MAC that `frame` announces for the address, or None if it is no announcement."""
+        """Return the MAC that `frame` announces for the address, or None if the frame is not an announcement."""
         to = frame[:6].hex(":")
         if self._cloud is FOUR:
             address = socket.inet_aton(FOUR.ip)
@@ -280,7 +283,7 @@ class Ear:
 
 @pytest.fixture
 def ear(segment: Segment, request: pytest.FixtureRequest) -> Iterator[Ear]:
-    """An `Ear` of the peer for the test's `cloud`."""
+    """A listener on the peer that collects announcements of the test's cloud IP."""
     found = Ear(segment, request.getfixturevalue("cloud"))
     yield found
     found.close()

@@ -11,12 +11,12 @@ LIMIT_S = 120
 
 
 def programs() -> Path | None:
-    """Return the directory of the server's programs, None without a server."""
+    """Return the directory of the PostgreSQL server binaries, or None if the server is not installed."""
     return max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 
 
 class Server:
-    """A server that can be stopped and started again. PostgreSQL refuses to run as root, so it runs as Debian's user for it."""
+    """A restartable PostgreSQL server. It runs as the user postgres, because PostgreSQL refuses to run as root."""
 
     def __init__(self, directory: Path) -> None:
         found = programs()
@@ -41,12 +41,12 @@ class Server:
         self._run("pg_ctl", "--wait", "--log", str(self.directory / "log"), "--options", options, "start")
 
     def stop(self) -> None:
-        """End the server at once, as a crash does. Does nothing if it is stopped."""
+        """Stop the server immediately, as in a crash. Does nothing if the server is already stopped."""
         if (self._data / "postmaster.pid").exists():
             self._run("pg_ctl", "--wait", "--mode=immediate", "stop")
 
     def pause(self) -> None:
-        """Let the server accept connections, and then never answer."""
+        """Make the server hang: connections are accepted but never answered."""
         os.kill(self._pid(), signal.SIGSTOP)
 
     def resume(self) -> None:

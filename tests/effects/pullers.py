@@ -1,4 +1,4 @@
-"""Nodes on the loopback device that answer `config pull`, honestly or not, and a node that sends the requests."""
+"""Test helpers for `config pull`: well-behaved and malicious servers on the loopback device, and a client node."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -25,13 +25,13 @@ def address(node: int) -> str:
 
 
 def text(version: int, nodes: int = 5, name: str = "VMmanager", more: str = "") -> bytes:
-    """Return the cluster's file, with nodes 1 to `nodes`."""
+    """Return a corosync.conf with the nodes 1 to `nodes`."""
     return conf(version, name, tuple((node, address(node), 100 - node) for node in range(1, nodes + 1)), more)
 
 
 @dataclass
 class Asking:
-    """This machine, node 1: a directory with file and key, and the nodes that it can ask."""
+    """The client (node 1): a directory with its corosync.conf and key, and the servers that it can query."""
 
     directory: Path
     port: int = 0
@@ -61,7 +61,7 @@ class Asking:
         keys: tuple[wire.Key, ...] = (KEY,),
         at: tuple[str, ...] = (),
     ) -> PullServer:
-        """Start an honest node with that file. The first node chooses the port for all."""
+        """Start a real pull server that serves the given file. The first server picks the port that all servers use."""
         server = PullServer(NodeId(node), keys, file if callable(file) else lambda: file)
         places = await server.start(at or (address(node),), self.port)
         self.port = places[0][1]
@@ -69,7 +69,7 @@ class Asking:
         return server
 
     async def stranger(self, at: str, behave: Stranger) -> None:
-        """Start another program that listens on a node's address."""
+        """Start a fake server that listens on a node's address."""
 
         async def client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             try:
@@ -90,7 +90,7 @@ class Asking:
         return await detached(lambda: pull(wanted))
 
     def run(self, scene: Callable[["Asking"], Awaitable[None]]) -> None:
-        """Run a scene, then end every node."""
+        """Run the test coroutine, then stop all servers."""
 
         async def play() -> None:
             async with self.stack:
@@ -100,7 +100,7 @@ class Asking:
 
 
 async def connect(asking: Asking, node: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Open a client connection that ends with the scene."""
+    """Open a client connection that is closed when the test coroutine finishes."""
     reader, writer = await asyncio.open_connection(address(node), asking.port)
     asking.stack.callback(writer.transport.abort)
     return reader, writer

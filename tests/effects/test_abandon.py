@@ -1,4 +1,4 @@
-"""The end of a program whose detached work goes on."""
+"""Tests how the program exits while a detached thread is still running."""
 
 import subprocess
 import sys

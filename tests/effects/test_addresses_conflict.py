@@ -1,4 +1,4 @@
-"""Another station answers for the cloud IP, or only seems to."""
+"""Address conflicts: another machine answers for the cloud IP. Also covers frames that only look like a conflict."""
 
 import asyncio
 import socket
@@ -70,7 +70,7 @@ def test_ordinary_traffic_is_no_conflict_and_wakes_nobody(segment, cloud):
 
 
 def ping(station, target):
-    """Make the kernel of a station resolve a neighbour, by a datagram to the discard port."""
+    """Trigger neighbour resolution in a namespace by sending a datagram to the discard port."""
     family = socket.AF_INET6 if ":" in target else socket.AF_INET
 
     def send():
@@ -109,7 +109,7 @@ def test_a_flood_of_conflicts_is_told_once_a_second(segment, cloud):
 
 
 def test_a_second_device_of_ours_on_the_same_wire_is_no_stranger(segment):
-    # Linux answers on every device for every address it has, so the other device's MAC appears beside vmbr0's.
+    # Linux answers on every device for all local addresses, so the other device's MAC is seen in addition to vmbr0's.
     segment.peer.ip(
         "link add segment type bridge forward_delay 0",
         "link set wire0 master segment",

@@ -1,4 +1,4 @@
-"""The address on a device that is missing, appears, disappears, is down, or changes."""
+"""Tests the cloud IP when its device is missing, appears, disappears, is down, or changes."""
 
 import asyncio
 
@@ -89,7 +89,7 @@ def test_news_that_was_lost_is_asked_for(segment, monkeypatch):
                 await dump()
 
             effect._links._dump = counted
-            # The event loop is blocked meanwhile, so the queue of 2 KiB overflows long before the end.
+            # The event loop is blocked during these changes, so the 2 KiB socket queue overflows early.
             segment.node.ip(
                 *(f"link add tap{n} type veth peer name pat{n}" for n in range(50)),
                 *(f"link del tap{n}" for n in range(50)),

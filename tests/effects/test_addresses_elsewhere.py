@@ -1,4 +1,4 @@
-"""The cloud IP where it must not be: other programs put it on this machine, on any device and in any form."""
+"""Tests for a cloud IP that another program has added to this machine, on any device and with any prefix length or flags."""
 
 import socket
 from ipaddress import ip_address
@@ -65,7 +65,7 @@ def test_new_settings_name_an_address_that_is_here(segment):
 
 
 def test_it_was_the_first_of_its_subnet(segment):
-    """The kernel would remove the node's own address together with it."""
+    """If the cloud IP is the primary address of its subnet, a plain removal would also remove the node's own address."""
     segment.node.set("ipv4/conf/vmbr0/promote_secondaries", "0")
 
     async def story():
@@ -118,7 +118,10 @@ def source(segment, cloud):
 
 
 def test_the_kernel_found_a_duplicate(segment):
-    """Duplicate address detection has made the address unusable before this node became master. The other station is told."""
+    """Duplicate address detection disabled the address before this node became master.
+
+    The node makes the address usable again, and reports the conflict with the other machine.
+    """
     segment.peer.ip(f"addr add {SIX.ip}/64 dev wire0 nodad")
     segment.node.ip(f"addr add {SIX.ip}/64 dev vmbr0")
 
@@ -146,6 +149,6 @@ def test_the_kernel_finds_a_duplicate_while_it_is_held(segment):
 
 
 def flags(segment):
-    """Return what `ip` says about the IPv6 cloud IP on vmbr0; empty if it is not there."""
+    """Return the attributes that `ip` shows for the IPv6 cloud IP on vmbr0. Empty if the address is missing."""
     shown = segment.node.show("addr", "show", "dev", "vmbr0")[0]["addr_info"]
     return next((info for info in shown if info["local"] == SIX.ip), {})

@@ -1,4 +1,4 @@
-"""The cloud IP beside the node's own addresses: it is never their first one, and its removal removes no other address."""
+"""The cloud IP is always ordered after the node's own addresses, and removing it never removes another address."""
 
 import errno
 import socket
@@ -17,7 +17,7 @@ WIDER = CloudAddress("10.9.0.5", 16, "vmbr0")
 OTHER = CloudAddress("10.8.0.5", 24, "vmbr0")
 ROUTES = ("route replace default via 10.9.0.254 dev vmbr0 onlink", "route replace 198.51.100.0/24 dev vmbr0")
 TARGETS = ("10.9.0.2", "192.0.2.1", "198.51.100.1")
-"""In the subnet of the node, behind its gateway, and on the link without a subnet."""
+"""Three destinations: in the node's subnet, behind its gateway, and on-link but outside any of its subnets."""
 
 OWNS = {
     "same subnet": (SUBNET, [f"addr add {OWN}/24 dev vmbr0"]),
@@ -47,7 +47,7 @@ def sources(segment):
 @pytest.mark.parametrize("promote", ["0", "1"])
 @pytest.mark.parametrize(("cloud", "network"), OWNS.values(), ids=OWNS)
 def test_after_a_restart_of_the_network(segment, cloud, network, promote):
-    """ifupdown removes all addresses of the device and adds its own ones again. In between, the cloud IP was added again."""
+    """ifupdown flushes the device and then restores the node's addresses. The cloud IP is re-added between these steps."""
     segment.node.set("ipv4/conf/vmbr0/promote_secondaries", promote)
     segment.node.ip(*network, *ROUTES)
     own = segment.node.addresses("vmbr0")
@@ -70,7 +70,7 @@ def test_after_a_restart_of_the_network(segment, cloud, network, promote):
 
 
 def test_alone_in_its_subnet_it_is_reached(segment):
-    """The node has no address there. The subnet is reachable again after the device was down."""
+    """The node has no address of its own in the cloud IP's subnet. The subnet is reachable again after a link down/up."""
     cloud = CloudAddress("10.9.0.5", 24, "vmbr0")
     segment.node.ip("addr add 10.7.0.1/24 dev vmbr0")
     before = segment.node.show("route")
@@ -88,7 +88,7 @@ def test_alone_in_its_subnet_it_is_reached(segment):
 
 
 def reached(segment, address):
-    """Return whether the peer gets an answer from `address`: a refusal of its connection is one."""
+    """Return whether the peer gets a response from `address`. A refused connection counts as a response."""
 
     def connect():
         with socket.socket() as found:

@@ -1,4 +1,4 @@
-"""The two netlink requests: their bytes as pyroute2 decodes them, and the answers of a real kernel."""
+"""Tests the netlink requests that add and remove an address: pyroute2 checks the encoding, and a real kernel answers."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""The lane `config`: what each action changes in the files, and the texts of its refusals."""
+"""Tests of lane `config`: how each action changes the files, and the error messages when an action is rejected."""
 
 import asyncio
 import os
@@ -30,7 +30,7 @@ def here(tmp_path: Path) -> Here:
     return place
 
 
-# The facts that the core gets.
+# The configuration data that is passed to the core.
 
 
 def test_the_facts_of_a_file(here: Here) -> None:
@@ -92,7 +92,7 @@ def test_install_replaces_the_file_and_keeps_the_old_one(here: Here) -> None:
 
 
 def test_the_kept_file_is_not_the_old_one_s_twin(here: Here) -> None:
-    """With a hard link, an editor that writes in place would change the kept version."""
+    """The saved copy must not be a hard link: an editor that writes in place would otherwise change the saved copy too."""
     here.install(conf(6))
     here.path.write_bytes(b"edited in place\n")
     assert (here.directory / "corosync.conf.5").read_bytes() == conf(5)
@@ -286,14 +286,14 @@ def test_no_reload_of_a_file_that_is_not_the_agreed_one(here: Here) -> None:
     assert "somebody changed it" in outcome.why
 
 
-# Changes that corosync does not read
+# Changes to settings that corosync does not use
 
 
 OTHER_PRIORITIES = tuple((node, address, prio + 1) for node, address, prio in NODES)
 
 
 def renumbered(directory: Path, *steps: InstallConfig | WithdrawConfig | bytes) -> list[tuple[int, int]]:
-    """Return which new versions corosync is told after these steps. Bytes: somebody edits the file."""
+    """Run the steps, and return the (old, new) version numbers set in corosync. A step of type bytes is a manual edit."""
     path, corosync = directory / "corosync.conf", Corosync()
     path.write_bytes(conf(5))
     file = ConfigFile(path, ME, corosync, config_id(conf(5)))
@@ -327,7 +327,7 @@ def test_what_corosync_reads_is_reloaded(tmp_path: Path) -> None:
 
 
 def test_an_edited_file_is_reloaded_with_the_next_change(tmp_path: Path) -> None:
-    """corosync has never read the edit, although the next file differs from it only in priorities."""
+    """A change of priorities normally needs no reload. Here it does, because corosync has not read the earlier manual edit."""
     edited = TOKEN.text.replace(b"config_version: 7", b"config_version: 5")
     later = new(TOKEN.text.replace(b"prio: 30", b"prio: 31"))
     assert renumbered(tmp_path, edited, later) == []

@@ -1,4 +1,4 @@
-"""Edits by hand never take the place of a kept version and are never lost. Rollbacks are recorded beside their versions."""
+"""Manual edits never overwrite a saved version and are never lost. Rollback records are stored next to the saved versions."""
 
 import asyncio
 from pathlib import Path
@@ -20,7 +20,7 @@ EDIT = b"# mine\n" + FIVE
 
 
 def edited(directory: Path, edit: bytes) -> tuple[ConfigFile, list[str]]:
-    """Return the effect on an edited file, and the list of replaced edits that it reports."""
+    """Return an effect whose file was edited manually, and the list in which the effect reports overwritten edits."""
     file, replaced = Here(directory).file, list[str]()
     file.versions.path.write_bytes(edit)
     file.versions.in_force, file.on_replaced = FIVE, replaced.append

@@ -1,4 +1,4 @@
-"""The process is killed or the disk fails at every step: corosync.conf is always the complete old or the complete new file."""
+"""Injects a kill or a disk error at every step. corosync.conf must always be the complete old file or the complete new file."""
 
 import asyncio
 import errno
@@ -45,7 +45,7 @@ WORKS = {"install": (install, {OLD, NEW}), "withdraw": (withdraw, {OLD, conf(4)}
 
 
 def fresh(directory: Path) -> Versions:
-    """Return a directory with OLD in force and version 4 kept."""
+    """Return a directory with OLD as the current corosync.conf and a saved copy of version 4."""
     for path in directory.iterdir():
         path.unlink()
     (directory / "corosync.conf").write_bytes(OLD)
@@ -145,7 +145,7 @@ def test_a_trap_set_at_the_last_moment_catches_nobody(tmp_path: Path) -> None:
 
 
 def test_a_file_that_is_there_already_is_synced(tmp_path: Path) -> None:
-    """The earlier run may have ended between rename and sync."""
+    """An earlier process may have died between the rename and the sync."""
     versions = fresh(tmp_path)
     install(versions)
     assert [call for call in calls_of(lambda: install(versions)) if call in ("write", "fsync")] == ["fsync", "fsync"]
@@ -154,7 +154,10 @@ def test_a_file_that_is_there_already_is_synced(tmp_path: Path) -> None:
 @needs_root
 @pytest.mark.parametrize(("free", "kept"), [(8 << 10, False), (12 << 10, True)])
 def test_a_full_disk_keeps_the_old_file(tmp_path: Path, free: int, kept: bool) -> None:
-    """Pages have 4 KiB: two hold only version 4 and the file; with three, the kept copy fits but the new file does not."""
+    """Disk sizes are in pages of 4 KiB.
+
+    Two pages hold only version 4 and the current file. With three pages, the backup copy fits, but the new file does not.
+    """
 
     def full() -> None:
         mount_small(tmp_path, free)
@@ -194,7 +197,7 @@ def test_a_directory_that_is_gone_is_said_by_name(tmp_path: Path) -> None:
 
 
 def test_two_writers_take_turns(tmp_path: Path) -> None:
-    """`config pull` and the daemon write at the same time: every version is kept complete and in order."""
+    """`config pull` and the daemon write concurrently. Every version must be saved intact and in order."""
     versions = fresh(tmp_path)
     refused: list[ConfigError] = []
 

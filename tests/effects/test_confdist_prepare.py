@@ -1,4 +1,4 @@
-"""PrepareConfig: how a change modifies the text, and the texts of its refusals."""
+"""PrepareConfig: how each change modifies corosync.conf, and the error messages for rejected changes."""
 
 import tempfile
 from pathlib import Path
@@ -63,7 +63,7 @@ def test_a_pushed_file_keeps_a_higher_version_of_its_own(here: Here) -> None:
 
 
 def test_an_edited_file_is_pushed_where_it_was_edited(here: Here) -> None:
-    """The version in force is 5. The limit of steps counts from there, and not from the edited file."""
+    """The maximum version increase is measured from the active version (5), not from the version in the edited file."""
     for version, result in ((5, 6), (7, 7), (2000, None)):
         edited = conf(version, more="# edited\n")
         here.path.write_bytes(edited)
@@ -260,7 +260,7 @@ def test_addresses_and_names_are_taken(here: Here, address: str) -> None:
 @settings(max_examples=60, deadline=None)
 @given(st.binary(max_size=60), st.integers(0, 400), st.integers(0, 60))
 def test_no_pushed_bytes_are_more_than_a_refusal(noise: bytes, at: int, gone: int) -> None:
-    """A good file with random bytes written into it gives a new file or a one-line refusal, never an exception."""
+    """Pushing a randomly corrupted file results in a new file or a one-line error message, never in an exception."""
     text = conf(5)
     with tempfile.TemporaryDirectory() as directory:
         place = Here(Path(directory))

@@ -1,4 +1,4 @@
-"""corosync itself reads a new corosync.conf. The files are for a node that is alone on this machine."""
+"""Validates a new corosync.conf with the real corosync binary. The files describe a single-node cluster on this machine."""
 
 from pathlib import Path
 
@@ -36,7 +36,7 @@ def test_only_a_file_that_is_worse_is_refused() -> None:
 
 
 def test_corosyncs_log_stays_as_it_is(tmp_path: Path) -> None:
-    """Otherwise it would say that corosync ends."""
+    """The check must not write to corosync's log, where it would leave a misleading message that corosync is exiting."""
     log = tmp_path / "corosync.log"
     assert objection(GOOD + f"logging {{\n\tto_logfile: yes\n\tlogfile: {log}\n}}\n".encode()) == ""
     assert not log.exists()

@@ -1,4 +1,4 @@
-"""Definitions of VMs on a real disk: complete, under their own names, readable only by root."""
+"""Tests the definition store on a real disk: files are complete, correctly named, and readable only by root."""
 
 import asyncio
 import contextlib
@@ -95,7 +95,7 @@ def test_a_full_disk_is_a_failed_effect_and_leaves_nothing(tmp_path: Path) -> No
 
 
 def test_a_link_in_place_of_a_definition_is_not_followed(tmp_path: Path) -> None:
-    """The link's target may belong to another directory, or be a secret of the machine, even if the checksum matches."""
+    """A symbolic link is rejected even if the checksum matches, because it may point to a foreign file or a secret."""
     text = b"<domain/>"
     path = tmp_path / "vm-web" / f"{checksum(text)}.xml"
     path.parent.mkdir()
@@ -106,7 +106,7 @@ def test_a_link_in_place_of_a_definition_is_not_followed(tmp_path: Path) -> None
 
 
 def test_a_name_that_is_too_long_for_a_file_is_kept_under_a_name_of_its_own(tmp_path: Path) -> None:
-    """A character of a VM's name may need nine bytes in a file name, which can have at most 255."""
+    """One character of a VM's name may take nine bytes when encoded, and a file name is limited to 255 bytes."""
     names = [VmName("仮想機械" * 9), VmName("仮想機械" * 9 + "二"), VmName("x" * 255), VmName("~" * 255), VmName("仮" * 85)]
     shelf = Definitions(tmp_path / "definitions")
     for name in names:
@@ -117,7 +117,7 @@ def test_a_name_that_is_too_long_for_a_file_is_kept_under_a_name_of_its_own(tmp_
 
 
 def test_the_definition_that_the_ledger_names_is_never_an_old_one(tmp_path: Path) -> None:
-    """A VM's definition changes every night and returns to the old text, which is not written again."""
+    """A VM's definition changes every night and then reverts. The original file is not rewritten, but must not be pruned."""
     shelf = Definitions(tmp_path / "definitions")
     keep(shelf, b"<domain/>")
     for night in range(2 * KEPT):

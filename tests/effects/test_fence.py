@@ -1,4 +1,4 @@
-"""Fence agents: real programs that succeed, fail, lie, hang, or print too much."""
+"""Tests with real programs as fence agents. They succeed, fail, report a false state, hang, or print too much."""
 
 import asyncio
 import os
@@ -36,7 +36,7 @@ class Agent:
 
 
 class Stage:
-    """Agents written as scripts, links whose state the test sets, and the log lines."""
+    """Test setup: scripts as fence agents, link states that the test controls, and the captured log entries."""
 
     def __init__(self, here: Path) -> None:
         self.here = here
@@ -79,7 +79,7 @@ def stage(tmp_path: Path) -> Stage:
 
 
 def alive(pid: int) -> bool:
-    """Return whether a process still runs. A zombie does not."""
+    """Return whether a process is still running. A zombie counts as dead."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
     except OSError:
@@ -230,7 +230,7 @@ def test_a_node_is_fenced_once_at_a_time_and_others_beside_it(stage: Stage) -> N
     asyncio.run(story())
 
 
-# -- links that contradict the agent
+# -- the agent reports "off", but a link is still connected
 
 
 def test_without_a_link_an_agent_is_believed_at_once(stage: Stage) -> None:
@@ -349,7 +349,7 @@ def test_switching_on_ends_before_the_node_is_switched_off_again(stage: Stage, e
     asyncio.run(story())
 
 
-# -- which nodes, and status requests
+# -- which nodes can be fenced, and status requests
 
 
 def test_whom_it_can_fence(stage: Stage) -> None:

@@ -1,4 +1,4 @@
-"""Lock files in real directories, with everything that may block their names."""
+"""Tests lock files in real directories, including cases in which something else already occupies the path."""
 
 import asyncio
 import errno
@@ -45,7 +45,7 @@ async def opened(directory, node=4, boot=BOOT):
 
 
 def perform(directory, *actions, **who):
-    """Let one process perform the actions one after the other. Returns their facts."""
+    """Perform the actions in order, as a single process would. Returns the `facts` of each outcome."""
 
     async def story():
         async with opened(directory, **who) as effect:
@@ -149,7 +149,7 @@ BY = pytest.mark.parametrize("occupy", list(STRANGERS.values()), ids=[name.repla
 
 
 async def unprepared(directory, action):
-    """Perform an action without the cleanup at start, because the foreign file came later."""
+    """Perform an action without the startup cleanup, to simulate a foreign file that appeared after startup."""
     effect = LockFiles(str(directory), 4, BOOT)
     try:
         return dict((await effect.perform(action)).facts)
@@ -224,7 +224,7 @@ def test_a_former_process_is_found(tmp_path):
 @pytest.mark.parametrize("kind", ["file", "mkdir"])
 @pytest.mark.parametrize("exchange", [True, False], ids=["exchange", "no-exchange"])
 def test_a_racing_stranger_does_not_win(tmp_path, kind, exchange, monkeypatch):
-    """Another process creates the name as fast as it can, while the lock is taken and released a hundred times."""
+    """Another process keeps creating a file at the lock's path, while the lock is acquired and released a hundred times."""
     if not exchange:
         monkeypatch.setattr(lockfiles, "_exchange", lambda one, other: errno.EINVAL)
     program = (
@@ -259,7 +259,8 @@ def test_a_racing_stranger_does_not_win(tmp_path, kind, exchange, monkeypatch):
         racer.wait()
         racer.stdout.close()
     assert beaten > 0, "the stranger was never there first: the race was none"
-    # Without an exchange of names the other process may win for a while. Then the lane reports that and retries later.
+    # Without an atomic rename exchange, the other process may win the race for a while. The lane then reports the failure and
+    # retries later.
     assert not failure or (not exchange and "again and again" in failure)
 
 

@@ -1,4 +1,4 @@
-"""A ledger file that was restored, copied or cloned is detected, and an untouched one is not doubted."""
+"""A restored, copied or cloned ledger file is detected. An untouched file is trusted."""
 
 import shutil
 from pathlib import Path
@@ -50,7 +50,7 @@ def test_a_file_in_its_place_is_a_witness(state: Path) -> None:
 
 
 def test_a_restored_directory_is_none(state: Path, tmp_path: Path) -> None:
-    """This holds even if nothing was written since the backup, because the file alone cannot show that."""
+    """A restored ledger is distrusted even if nothing was written since the backup, because the file cannot prove that."""
     shutil.copytree(state, tmp_path / "backup")
     shutil.rmtree(state)
     shutil.copytree(tmp_path / "backup", state)

@@ -1,4 +1,4 @@
-"""The ledger on a real disk: written data is complete and readable after faults of process, disk and file."""
+"""Tests the ledger on a real disk: written data stays complete and readable after process, disk and file faults."""
 
 import asyncio
 import errno
@@ -49,7 +49,7 @@ def at(index: int) -> Version:
 
 
 def recalled(directory: Path) -> LedgerRecalled:
-    """Return what a starting process reads. Nothing may be damaged."""
+    """Return the ledger as a newly started process would read it, and check that no damage is found."""
     file = LedgerFile(directory)
     found = file.recall()
     assert file.aside == []
@@ -111,7 +111,7 @@ def test_what_was_written_is_what_the_core_has(changes: list[tuple[Rows, bool, V
 
 
 def test_a_change_is_refused_where_what_came_before_it_is_missing(tmp_path: Path) -> None:
-    """This happens after a write that timed out but succeeded, or if an operator replaced the file."""
+    """The preceding version can be missing after a write that timed out but succeeded, or if an operator replaced the file."""
     file = LedgerFile(tmp_path)
     file.recall()
     file.write(record(at(5), FULL))
@@ -145,7 +145,7 @@ while True:
 
 
 def generation(index: int) -> Rows:
-    """Return rows that all differ in every version, so that a row of another version is detected."""
+    """Return rows whose values depend on the version, so that a leftover row from another version can be detected."""
     rows = tuple(Placed(each.vm, each.node, generation=index, frozen="x" * (index % 997)) for each in FULL.placed)
     return Rows(placed=rows, known=FULL.known, panic=Panic(str(index)))
 
@@ -158,7 +158,7 @@ def test_a_process_killed_in_the_middle_of_writing_leaves_one_version_whole(tmp_
             assert writer.stdout is not None
             for _ in range(dice.randint(1, 12)):
                 least = int(writer.stdout.readline())
-            try:  # within the next one or two writes
+            try:  # kill the writer during its next one or two writes
                 writer.wait(dice.random() * 0.01)
             except subprocess.TimeoutExpired:
                 writer.send_signal(signal.SIGKILL)
@@ -200,7 +200,7 @@ def fill(path: Path) -> None:
             try:
                 file.write(bytes(4096))
             except OSError as error:
-                assert error.errno == errno.ENOSPC  # noqa: PT017 - what comes first, a full disk or another fault
+                assert error.errno == errno.ENOSPC  # noqa: PT017 - it is not known in advance which write fails
                 return
 
 
@@ -301,8 +301,10 @@ def test_a_damaged_file_is_put_aside_and_the_next_one_is_good(tmp_path: Path, da
 
 
 def test_no_flipped_bit_goes_unnoticed(tmp_path: Path) -> None:
-    """A flipped bit has no effect, or the file is put aside, or it seems to have a newer schema. The test always writes to the
-    same file, because another file with this content would be detected as a copy."""
+    """A flipped bit must be harmless, cause the file to be set aside, or look like a newer schema version.
+
+    The test always writes to the same file, because another file with this content would be detected as a copy.
+    """
     good = written(tmp_path)
     data, dice = (tmp_path / NAME).read_bytes(), random.Random(11)
     seen, refusals = {"same": 0, "aside": 0}, list[str]()
@@ -401,7 +403,7 @@ def test_a_file_taken_away_while_in_use_is_not_written_to_in_silence(tmp_path: P
     assert recalled(tmp_path) == LedgerRecalled(at(3), FULL)
 
 
-# -- the port
+# -- the asynchronous interface that the daemon uses
 
 
 def test_the_port_tells_what_happened(tmp_path: Path) -> None:

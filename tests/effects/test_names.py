@@ -1,4 +1,4 @@
-"""Names in ring addresses while a name server hangs: look-ups run side by side, end in time, and keep the last good answers."""
+"""Resolving ring addresses while a name server hangs: lookups run in parallel, time out, and fall back to cached results."""
 
 import ipaddress
 import socket
@@ -22,7 +22,7 @@ Resolver = Callable[[Callable[[str], object]], None]
 
 @pytest.fixture
 def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
-    """Return a function that sets what happens at each look-up. Every name is then 127.0.0.1."""
+    """Return a function that installs a callback for each lookup. Every name then resolves to 127.0.0.1."""
 
     def replace(looked_up: Callable[[str], object]) -> None:
         def getaddrinfo(name: str, *_: Any, **__: Any) -> list[tuple[Any, ...]]:
@@ -37,14 +37,14 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
 
 @pytest.fixture
 def dead(resolver: Resolver) -> Iterator[Callable[[], None]]:
-    """Return a function that lets every later look-up hang until the test has ended."""
+    """Return a function that makes all later lookups hang until the test is over."""
     over = threading.Event()
     yield lambda: resolver(lambda name: over.wait(LIMIT_S))
     over.set()
 
 
 def test_all_names_are_looked_up_at_once(resolver: Resolver) -> None:
-    together = threading.Barrier(8, timeout=LIMIT_S)  # nobody gets an answer before all have asked
+    together = threading.Barrier(8, timeout=LIMIT_S)  # no lookup returns until all eight have started
     resolver(lambda name: together.wait())
     asked = [f"n{number}.example" for number in range(8)]
     assert resolved(asked, LIMIT_S) == dict.fromkeys(asked, HOME)

@@ -1,4 +1,4 @@
-"""`config pull`: which file a node takes after an absence, from which node, and that no other program can change this."""
+"""Tests which file `config pull` installs, from which node it comes, and that an attacker cannot influence the choice."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ def asking(tmp_path: Path) -> Asking:
     return Asking(tmp_path)
 
 
-# Which file is taken.
+# Which file is chosen.
 
 
 def test_the_highest_version_wins_and_is_installed(asking: Asking) -> None:
@@ -97,7 +97,7 @@ def test_of_two_contents_that_of_most_nodes_is_taken(asking: Asking) -> None:
 
 
 def test_a_newest_file_without_this_node_is_refused_and_no_older_one_taken(asking: Asking) -> None:
-    """If a node joins with another version than the newest, corosync exits. So it is better to install no file."""
+    """corosync exits if a node joins with an outdated config version, so installing an older file would not help."""
 
     async def scene(asking: Asking) -> None:
         await asking.node(2, text(6))
@@ -130,7 +130,7 @@ def test_a_file_that_corosync_would_refuse_is_not_installed(asking: Asking) -> N
     assert asking.conf.read_bytes() == text(5)
 
 
-# No answers, or no honest ones.
+# Servers that are silent or malicious.
 
 
 def test_nobody_there_is_no_error(asking: Asking) -> None:
@@ -184,7 +184,7 @@ async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
 
 
 async def trickling(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Send one byte at a time: never silent, never finished."""
+    """Send one byte at a time, so that the connection stays active but the answer never completes."""
     writer.write(wire.frame(wire.greeting()) + wire.ANSWER_MOST.to_bytes(4, "big"))
     while True:
         writer.write(b"x")
@@ -193,7 +193,7 @@ async def trickling(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 
 async def liar(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Follow the protocol without the key."""
+    """Act as a server that follows the protocol but does not know the shared key."""
     greeting = wire.greeting()
     writer.write(wire.frame(greeting))
     size = wire.length(await reader.readexactly(4), wire.QUESTION_MOST)
@@ -263,7 +263,7 @@ def test_who_does_not_finish_in_time_is_left_behind(asking: Asking, behave: Stra
 
 
 def test_a_recorded_answer_is_not_believed(asking: Asking) -> None:
-    """The recorded answer of a node, including its nonce, does not match the new question."""
+    """A replayed answer is rejected, even with its original nonce, because it does not match the new request."""
 
     async def scene(asking: Asking) -> None:
         asking.conf.write_bytes(text(5, nodes=2))
@@ -312,7 +312,7 @@ def test_an_address_is_asked_while_another_of_the_same_node_is_silent(asking: As
 
 def test_a_name_that_nobody_knows_is_a_failure_of_that_node(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
-        name = "n" * 64  # longer than a label may be, so no resolver is asked
+        name = "n" * 64  # exceeds the maximum length of a DNS label, so no name server is queried
         asking.conf.write_bytes(text(5, nodes=3).replace(b"127.0.0.2", name.encode()))
         await asking.node(3, text(6))
         result = await asking.pull()
@@ -322,7 +322,7 @@ def test_a_name_that_nobody_knows_is_a_failure_of_that_node(asking: Asking) -> N
 
 
 def test_a_resolver_that_hangs_holds_up_nobody(asking: Asking, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It delays neither the answer nor the end of the program."""
+    """A hanging name lookup delays neither the result of the pull nor the exit of the program."""
     hanging, let_go, real = threading.Event(), threading.Event(), socket.getaddrinfo
 
     def getaddrinfo(host: Any, *rest: Any, **more: Any) -> Any:

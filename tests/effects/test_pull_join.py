@@ -61,7 +61,7 @@ def test_another_cluster_s_file_is_not_taken(asking: Asking) -> None:
 
 
 def test_a_token_brings_file_and_keys(asking: Asking) -> None:
-    """The distribution's own corosync.conf was installed before, but no key."""
+    """The new node starts with the distribution's default corosync.conf and without a key."""
 
     async def scene(asking: Asking) -> None:
         asking.key.unlink()
@@ -135,7 +135,7 @@ def test_a_node_that_is_not_in_the_file_gets_neither_file_nor_keys(asking: Askin
 
 
 def test_a_token_again_repairs_a_join_that_broke_off(asking: Asking) -> None:
-    """The file was installed, but the keys were not. A second token brings them."""
+    """An interrupted join installed corosync.conf but not the keys. A pull with a second token fetches the keys."""
 
     async def scene(asking: Asking) -> None:
         asking.key.unlink()
@@ -149,7 +149,7 @@ def test_a_token_again_repairs_a_join_that_broke_off(asking: Asking) -> None:
 
 
 def test_settings_come_along(asking: Asking) -> None:
-    """A new node gets them with everything else. An earlier file is kept, and nobody else can read the passwords in it."""
+    """A new node also receives the settings file. An existing file is backed up, and other users cannot read its passwords."""
     path, text_there = asking.directory / "own" / "corolistener.toml", b'[vms]\nuri = "qemu:///system"\n'
 
     def broken() -> bytes:

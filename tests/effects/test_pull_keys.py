@@ -1,4 +1,4 @@
-"""The files of the shared key: created once, read only if they are secret, and received from the cluster."""
+"""Tests of the shared key files: they are created once, rejected unless private, and can be fetched from the cluster."""
 
 import os
 import stat
@@ -70,7 +70,7 @@ def test_the_first_key_there_is_is_used_and_all_are_known(tmp_path: Path) -> Non
     ],
 )
 def test_what_is_no_secret_is_no_key(tmp_path: Path, make: Callable[[Path], object], why: str) -> None:
-    """A good key in the next place does not hide the bad one."""
+    """An invalid key file is an error, even if another search path has a valid key."""
     path = tmp_path / "key"
     make(path)
     good = written(tmp_path / "authkey", b"c" * 128)

@@ -1,4 +1,4 @@
-"""Parts of `config pull`: which node this machine is, and threads that block nothing when they hang."""
+"""Helpers of `config pull`: finding this machine in the nodelist, and running calls that may hang in detached threads."""
 
 import asyncio
 import ipaddress

@@ -1,4 +1,4 @@
-"""The server of `config pull`: clients without the key get nothing, cost little, and block no other client."""
+"""The server of `config pull`: clients without the key get no data, use few resources, and cannot block other clients."""
 
 import asyncio
 import socket
@@ -32,7 +32,7 @@ def asking(tmp_path: Path) -> Asking:
 
 
 async def assert_serving(asking: Asking) -> None:
-    """Check that an honest client gets an answer."""
+    """Check that a legitimate client gets an answer."""
     asking.conf.write_bytes(text(5, nodes=2))
     assert (await asking.pull()).result is Pulled.INSTALLED
 
@@ -41,7 +41,7 @@ async def assert_serving(asking: Asking) -> None:
 
 
 async def refused_code(asking: Asking, secret: bytes, token_id: bytes = b"") -> str:
-    """Return the refusal code for a client with this secret. The client gets no byte of the file."""
+    """Return the error code for a client with this secret, and check that the client receives no part of the file."""
     reader, writer = await connect(asking, 2)
     writer.write(wire.frame(wire.question(secret, await greeted(reader), b"", token_id)))
     return await code_of_refusal(reader)
@@ -276,7 +276,7 @@ def test_any_bytes_of_any_number_of_strangers_change_nothing(noise: list[bytes])
 
 
 async def read_all(reader: asyncio.StreamReader) -> bytes:
-    """Read until the connection ends, in whatever way."""
+    """Read until the connection is closed or reset."""
     found = b""
     try:
         while more := await reader.read(65536):
@@ -358,7 +358,7 @@ def test_an_address_that_comes_later_is_served(station: Callable[[], Station]) -
 
 
 def secret(tokens: Tokens, token: bytes) -> bytes | None:
-    """Return the token that is found by the id of `token`."""
+    """Look up the id of `token`, and return the matching stored token."""
     found = tokens.find(wire.token_id(token))
     return found.secret if found is not None else None
 
@@ -373,7 +373,7 @@ def test_a_token_that_adds_nodes_is_good_for_so_many() -> None:
 
 
 def test_a_machine_that_joins_is_checked_before_it_gets_anything(asking: Asking) -> None:
-    """The token stays valid after a refusal. Only a token that adds nodes lets the server add one."""
+    """The token stays valid after a rejected join. The server adds a node only if the token permits adding nodes."""
     told: list[tuple[wire.Newcomer, bool]] = []
 
     async def admit(newcomer: wire.Newcomer, adds: bool) -> None:
@@ -403,7 +403,7 @@ def test_a_machine_that_joins_is_checked_before_it_gets_anything(asking: Asking)
 
 
 def test_a_node_that_has_left_is_removed_by_the_first_that_can(asking: Asking) -> None:
-    """The first node refuses, the second one does it, and the third is not asked."""
+    """The first node rejects the removal, the second node performs it, and the third node is not asked."""
     told: list[tuple[int, int]] = []
 
     def dismissing(server: int, why: str) -> Callable[[NodeId, bool], Awaitable[None]]:
@@ -427,7 +427,7 @@ def test_a_node_that_has_left_is_removed_by_the_first_that_can(asking: Asking) -
 
 
 def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
-    """That uses the token for no other node, and the answer has no keys."""
+    """Undoing a join does not consume a use of the token, and the answer contains no keys."""
     told: list[tuple[int, bool]] = []
 
     async def dismiss(node: NodeId, added: bool) -> None:

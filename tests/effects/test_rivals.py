@@ -1,4 +1,4 @@
-"""Other programs that have VMs in their care, with real processes and files."""
+"""Detection of other cluster managers that control VMs, with real processes and files."""
 
 import shutil
 import subprocess
@@ -29,7 +29,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def pacemaker(files: Path) -> Iterator[None]:
-    """A process with that name."""
+    """A dummy process that has the name of Pacemaker's daemon."""
     program = shutil.copy(str(shutil.which("sleep")), files / "pacemaker-test")
     with subprocess.Popen([program, "600"]) as running:
         yield

@@ -1,4 +1,4 @@
-"""The steps of a key rotation, and the certificates that follow the key: real files, the real pull server, real TLS."""
+"""Tests the steps of a key rotation and the certificates derived from the key, with real files, pull server and TLS."""
 
 import contextlib
 import itertools
@@ -55,7 +55,7 @@ class Member:
             yield
 
     def keyring(self) -> Keyring:
-        """Return what a daemon reads at its start."""
+        """Return the keyring as a daemon would load it at startup."""
         return Keyring(self.paths, self.conf, self.node)
 
     def take(self, step: Step, key: Key = NEW) -> None:
@@ -79,7 +79,10 @@ class Member:
 
 
 def test_nodes_accept_each_other_wherever_a_rotation_is_interrupted(tmp_path: Path) -> None:
-    """After each interruption it begins again. Only at the end is a node with the old key locked out."""
+    """The rotation is restarted after each interruption.
+
+    A node with the old key is locked out only when the rotation is done.
+    """
     one, two, removed = (Member(tmp_path, node) for node in (1, 2, 3))
     steps = list(itertools.product(Step, (one, two)))
     assert removed.objection(one) == ""
@@ -127,7 +130,7 @@ def test_steps_out_of_order_and_a_second_rotation_are_refused(tmp_path: Path) ->
 
 
 def test_the_file_that_corosync_reads_is_never_changed(tmp_path: Path) -> None:
-    """A restart of corosync would take this node out of the ring."""
+    """If the key file in use were changed, this node could not rejoin the ring after a restart of corosync."""
     one, new = Member(tmp_path, 1, Key("authkey", b"o" * 256)), Key("authkey", b"n" * 256)
 
     def ring_reads(path: Path) -> None:

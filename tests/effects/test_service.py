@@ -63,7 +63,7 @@ def pids(path: Path) -> list[int]:
 
 
 def alive(pid: int) -> bool:
-    """Return whether a process still runs. A zombie does not."""
+    """Return whether a process is still running. A zombie counts as dead."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
     except OSError:
@@ -111,7 +111,7 @@ def test_what_a_hook_is_told(hook, tmp_path, monkeypatch, action, facts):
 def test_our_protection_from_the_oom_killer_is_not_the_managers(hook):
     mine = Path("/proc/self/oom_score_adj")
     before = mine.read_text()
-    mine.write_text("321")  # any other value works; a value below 0 would need another capability
+    mine.write_text("321")  # any non-zero value works, but a negative value would need an additional capability
     try:
         told = "for _ in {1..3000}; do read -r now </proc/$$/oom_score_adj; [ $now = 0 ] && exit 0; sleep 0.01; done; exit 1"
         assert perform(hook(told)).result is Result.DONE
@@ -174,7 +174,7 @@ def test_a_hook_that_hangs_goes_with_all_its_group(hook, tmp_path, rude, monkeyp
 
     async def story():
         task = await started(effect, START, tmp_path / "pids", 2)
-        for _ in range(3):  # a second cancellation must not make it leave its child behind
+        for _ in range(3):  # repeated cancellations must not leave the hook's child process running
             task.cancel()
             await asyncio.sleep(0)
         with pytest.raises(asyncio.CancelledError):
@@ -279,7 +279,7 @@ def test_no_moved_hook_is_nothing_to_do(tmp_path):
 
 
 def with_database(tmp_path: Path, database: str) -> Service:
-    """Return an effect whose hooks write their verbs to `verbs`. `database`: what the hook of the database does then."""
+    """Return an effect whose hooks log their action to the file `verbs`. The database hook then runs the script `database`."""
     for name, script in (("hook", "[ $1 != status ] || exit 3"), ("database", database)):
         (tmp_path / name).write_text(f"#!/bin/sh\necho {name} $1 $COROLISTENER_REPLICAS >>{tmp_path}/verbs\n{script}\n")
         (tmp_path / name).chmod(0o755)
@@ -351,7 +351,7 @@ def test_every_run_is_logged_with_the_end_of_its_output(hook, tmp_path):
         await effect.perform(START)
         stopping = asyncio.create_task(effect.perform(STOP))
         await eventually((tmp_path / "hangs").exists)
-        stopping.cancel()  # as the lane does at its deadline
+        stopping.cancel()  # simulates the cancellation when the action times out
         await asyncio.wait([stopping])
         with pytest.raises(EffectError):
             await effect.perform(MOVE)

@@ -1,6 +1,6 @@
-"""The shipped hook, run by the real effect, with fake programs for systemd and VMmanager, which no test machine has.
+"""Tests the shipped service hook with the real effect. systemd and VMmanager are faked, because test machines lack them.
 
-They have the paths of the real programs, on file systems that only the test sees.
+The fake programs are installed at the real paths, on file systems that only the test sees.
 """
 
 import asyncio
@@ -74,7 +74,7 @@ def install(path, text):
 
 
 def calls():
-    """Return the calls of the fake programs since the last time."""
+    """Return the invocations of the fake programs since this function was last called."""
     path = Path("/run/calls")
     lines = path.read_text().splitlines() if path.exists() else []
     path.unlink(missing_ok=True)

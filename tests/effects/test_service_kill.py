@@ -1,4 +1,4 @@
-"""A service that must end: hooks that do not end, and processes that they left in other sessions."""
+"""Tests killing the service when its hooks hang, or have left processes running in other sessions."""
 
 import asyncio
 import os
@@ -82,7 +82,7 @@ def test_a_stop_that_hangs_does_not_delay_the_kill_and_is_killed_itself(tmp_path
         pid = await asyncio.to_thread(pid_of, tmp_path)
         stopping = asyncio.create_task(service.perform(STOP))
         await asyncio.to_thread(pid_of, tmp_path, "stopping")
-        stopping.cancel()  # like the lane when a kill is submitted
+        stopping.cancel()  # the lane cancels a running stop in this way when a kill is submitted
         assert (await service.perform(KILL)).result is Result.DONE
         assert not runs(pid)
         await asyncio.wait([stopping])

@@ -1,4 +1,4 @@
-"""Events that one node asks another for."""
+"""Tests how a node queries the event store of another node."""
 
 from datetime import UTC, datetime
 from pathlib import Path

@@ -62,7 +62,7 @@ def writer(place: Place, said: Said) -> Recorder:
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Server]:
-    with tempfile.TemporaryDirectory(prefix="pg") as directory:  # a short path, because the kernel limits that of a socket
+    with tempfile.TemporaryDirectory(prefix="pg") as directory:  # keep the path short: socket paths have a length limit
         os.chmod(directory, 0o755)
         found = Server(Path(directory) / "server")
         yield found
@@ -84,14 +84,14 @@ def emptied(server: Server) -> str:
 
 
 def row(number: int, **columns: object) -> dict[str, object]:
-    """Columns of an event, all of them given."""
+    """Return an event row with a value for every column."""
     given = {"process": "p", "number": number, "time": datetime.fromtimestamp(number, UTC), "boot": "b", "boot_ms": number}
     given |= {"ring": "1.8", "node": 1, "severity": "INFO", "code": "role", "fields": {"a": "b"}, "vm": None, "nodes": None}
     return {**given, **columns}
 
 
 def read(place: str | Path, wanted: Wanted | None = None) -> list[Row]:
-    """All events at `place`, by time; none if it cannot be read."""
+    """Return all events at `place`, sorted by time. The result is empty if the store cannot be read."""
     try:
         with contextlib.closing(Reader(str(place))) as reader:
             return reader.listed(wanted or Wanted(), None, 10_000)
@@ -420,7 +420,7 @@ def test_events_wait_for_a_postgresql_that_is_away_and_arrive_once_and_in_order(
 
 
 def test_events_that_wait_for_postgresql_need_little_room_and_lost_ones_are_counted(server: Server, tmp_path: Path) -> None:
-    """Each message about the store is an event too, as in the daemon. It must not cause the next message."""
+    """As in the daemon, each log entry about the store is itself stored as an event. This must not cause a feedback loop."""
     url, path, said = emptied(server), str(tmp_path / "store.db"), []
 
     def say(code: str, **fields: object) -> None:
@@ -438,7 +438,7 @@ def test_events_that_wait_for_postgresql_need_little_room_and_lost_ones_are_coun
     until(lambda: len(said) == 3 and numbers(path) == [])
     found.close(LIMIT_S)
     assert [code for code, _ in said] == ["events-not-stored", "events-stored-again", "events-lost"]
-    arrived = int(server.query("SELECT max(id) FROM event", "history")[0])  # it has the same limit
+    arrived = int(server.query("SELECT max(id) FROM event", "history")[0])  # not count(*): old rows are trimmed here too
     assert arrived + int(str(said[2][1]["events"])) == 999 + len(said)
 
 
@@ -466,7 +466,7 @@ for turn in range(int(sys.argv[1])):
 
 
 def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing(server: Server, tmp_path: Path) -> None:
-    """The kills come at random points: in the creation of the schema, in a commit, between the two databases."""
+    """Writers are killed at random points: while creating the schema, committing, or moving events between the databases."""
     url, path = emptied(server), str(tmp_path / "store.db")
     seen: dict[str, int] = {}
     killed = subprocess.Popen([sys.executable, "-c", KILLED, str(KILLS), path, url])

@@ -11,7 +11,7 @@ from corolistener.errors import ConfigError
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give files to another user")
 OTHER = 12345
-"""A user that no machine has."""
+"""A uid that is not assigned to any user."""
 
 
 @pytest.fixture

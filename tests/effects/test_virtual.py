@@ -8,7 +8,7 @@ from corolistener.effects import virtual
 
 
 def machine(monkeypatch: pytest.MonkeyPatch, path: Path, **texts: str) -> None:
-    """Pretend to be a machine whose files have these texts."""
+    """Simulate a machine whose system files have the given contents."""
     for name in ("CPUINFO", "XEN", "DMI", "WATCHDOGS"):
         monkeypatch.setattr(virtual, name, path / name)
     (path / "DMI").mkdir()

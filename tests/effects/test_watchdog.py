@@ -1,4 +1,4 @@
-"""The watchdog without hardware: whether it is used, and the calls to it. With a kernel: tests/lab/kernel_guest.py."""
+"""Tests when the watchdog is used and which calls it gets, without hardware. tests/lab/kernel_guest.py uses a real kernel."""
 
 import asyncio
 import os
@@ -53,7 +53,7 @@ class Drawn:
 
 
 def told(device: Drawn, what: str) -> Callable[..., bool]:
-    """Return a fake store for descriptors that writes into the device's list, so that the order is visible."""
+    """Return a fake descriptor store that records its calls in the device's call list, so that tests can check the order."""
 
     def tell(*descriptor: int) -> bool:
         device.done.append(" ".join((what, *map(str, descriptor))))
@@ -86,7 +86,7 @@ def test_armed_kept_fed_and_disarmed(mode: Mode) -> None:
 
 @pytest.mark.parametrize("mode", list(Mode))
 def test_a_descriptor_that_was_kept_is_adopted_in_every_mode_and_not_fed(mode: Mode) -> None:
-    """This holds even in modes that use no watchdog, or not with this timeout, because the other members rely on it."""
+    """An armed watchdog is taken over regardless of the mode and its timeout, because the other members rely on it."""
     device = Drawn(3000)
 
     async def story() -> None:
@@ -168,7 +168,7 @@ def test_one_that_cannot_be_stopped_stays_armed() -> None:
 
 
 def test_a_device_that_hangs_delays_neither_the_loop_nor_the_next_feed() -> None:
-    """A feed that would wait for an earlier one is refused, because it might arrive when it is no longer allowed."""
+    """A feed is rejected while an earlier feed hangs, because a queued feed might reach the device later than permitted."""
     device = Drawn()
 
     async def story() -> None:
@@ -177,11 +177,11 @@ def test_a_device_that_hangs_delays_neither_the_loop_nor_the_next_feed() -> None
         device.answers.clear()
         hanging = asyncio.create_task(dog.perform(FEED))
         assert await asyncio.to_thread(device.asked.wait, LIMIT_S)
-        hanging.cancel()  # the lane's deadline
+        hanging.cancel()  # simulates the cancellation when the action times out
         with pytest.raises(EffectError, match="has not answered"):
             await dog.perform(FEED)
         device.answers.set()
-        await dog.perform(DISARM)  # after the hanging feed, in the same thread
+        await dog.perform(DISARM)  # runs in the same thread, so it waits for the hanging feed
 
     asyncio.run(story())
     assert device.done == ["arm", "feed", "stop", "release"]
@@ -197,7 +197,10 @@ def test_a_device_that_hangs_delays_neither_the_loop_nor_the_next_feed() -> None
     ],
 )
 def test_what_is_no_watchdog(tmp_path: Path, path: str, why: str) -> None:
-    """If the watchdog is required, an error names the remedy. In automatic mode there is a note and no timeout."""
+    """If the watchdog is required, the error suggests a remedy.
+
+    In automatic mode, the problem is logged and the timeout is 0.
+    """
     (tmp_path / "plain").touch()
     device = DeviceFile(str(tmp_path / path))
 

@@ -1,4 +1,4 @@
-/* Control of the corosync process and its nodes, as far as libcfg 3.1.3 has it. corosync_cfg_ring_status_get is
+/* Control of the corosync process and its nodes, limited to the API of libcfg 3.1.3. corosync_cfg_ring_status_get is
    superseded by corosync_cfg_node_status_get and left out. */
 
 #define AF_INET6 ...

@@ -1,5 +1,5 @@
-/* corosync's map of configuration, run-time state and statistics. The typed get and set calls are shortcuts of
-   cmap_get and cmap_set, and this side of the door has its own. */
+/* corosync's map of configuration, run-time state and statistics. The typed get and set calls are omitted: they only wrap
+   cmap_get and cmap_set, and the Python binding converts the types itself. */
 
 #define CMAP_KEYNAME_MAXLEN ...
 #define CMAP_TRACK_PREFIX ...

@@ -1,4 +1,4 @@
-/* What every library of corosync shares; read before each of the others. */
+/* Declarations that all corosync libraries share. The build reads this file before each of the other headers. */
 
 #define CS_DISPATCH_ONE_NONBLOCKING ...
 

@@ -185,7 +185,7 @@ class Addresses:
                 self._observe(AddressAppeared(link.name, each.prefix))
 
     def _look_after(self, held: CloudAddress, link: Link | None) -> None:
-        """Keep the held address after the node's own addresses in the kernel's order, or report that it has gone."""
+        """Keep the held address after the node's own addresses in the kernel's list, or report that it has disappeared."""
         ip = ip_address(held.ip)
         if link and self._links.prefixes(link, ip):
             with contextlib.suppress(OSError):  # if adding fails, the address is reported as gone below

@@ -75,7 +75,7 @@ def _checksum(even: bytes) -> int:
     return ~(total + (total >> 16)) & 0xFFFF
 
 
-# -- filters: classic BPF (the kernel's Documentation/networking/filter.rst), one 8-byte instruction after the other
+# -- filters: classic BPF programs, sequences of 8-byte instructions (the kernel's Documentation/networking/filter.rst)
 
 LOAD_WORD, LOAD_HALF, LOAD_BYTE = 0x20, 0x28, 0x30
 JUMP_EQUAL, RETURN = 0x15, 0x06

@@ -49,7 +49,7 @@ class Links:
         self._lost = False
         self._requests = Requests()
         self.failovers = 0
-        """How often a bond has changed its active port."""
+        """The number of times that a bond has changed its active port."""
 
     async def open(self) -> None:
         """Open the sockets and read the current state. Raises OSError or NetlinkError if netlink is not available."""
@@ -68,7 +68,7 @@ class Links:
         self._requests.close()
 
     def find(self, name: str) -> Link | None:
-        """The device with this name or alternative name, None if there is none."""
+        """Return the device with this name or alternative name, or None if no such device exists."""
         for link in self._links.values():
             if link.name == name:
                 return link
@@ -78,15 +78,15 @@ class Links:
             return None
 
     def at(self, index: int) -> Link | None:
-        """The device with this index, None if it has gone."""
+        """Return the device with this index, or None if it no longer exists."""
         return self._links.get(index)
 
     def ours(self, mac: bytes) -> bool:
-        """Whether one of our own devices has this MAC, so that it does not belong to another machine."""
+        """Return whether this MAC address belongs to a device of this machine."""
         return any(link.mac == mac for link in self._links.values())
 
     def prefixes(self, link: Link, ip: Ip) -> list[int]:
-        """The prefix lengths with which `ip` is on the device; empty if it is not there."""
+        """Return the prefix lengths with which `ip` is configured on the device. Empty if the device does not have `ip`."""
         return sorted(each.prefix for each in self.copies(ip) if each.index == link.index)
 
     def copies(self, ip: Ip) -> set[Address]:
@@ -228,7 +228,7 @@ def _link(message: Any) -> Link:
 
 
 def _plain(link: Link, ip: Ip, prefix: int) -> Address:
-    """An address that is not point-to-point."""
+    """Build an ordinary (not point-to-point) Address."""
     return Address(link.index, ip.packed, prefix, ip.packed)
 
 

@@ -172,4 +172,4 @@ class Requests:
             try:
                 return refusal(self._socket.recv(ANSWER_BYTES), self._number)
             except LookupError:
-                continue  # the answer to an earlier request
+                continue  # skip a late answer to an earlier request

@@ -41,7 +41,7 @@ class Watch:
         self._quiet: asyncio.TimerHandle | None = None
 
     def open(self) -> None:
-        """Open the sockets. Raises OSError without the right to use packet sockets (CAP_NET_RAW)."""
+        """Open the sockets. Raises OSError if the process lacks CAP_NET_RAW, which packet sockets require."""
         for listener in self._listeners.values():
             listener.open()
 

@@ -22,7 +22,7 @@ class Speaker:
     """Sends complete frames from any device."""
 
     def open(self) -> None:
-        """Open the socket. Raises OSError without the right to use packet sockets (CAP_NET_RAW)."""
+        """Open the socket. Raises OSError if the process lacks CAP_NET_RAW, which packet sockets require."""
         self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
 
     def close(self) -> None:
@@ -40,7 +40,7 @@ class Listener:
         self._protocol, self._heard = protocol, heard
 
     def open(self) -> None:
-        """Open the socket. Raises OSError without the right to use packet sockets (CAP_NET_RAW)."""
+        """Open the socket. Raises OSError if the process lacks CAP_NET_RAW, which packet sockets require."""
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         self._socket = socket.socket(socket.AF_PACKET, kind, socket.htons(self._protocol))
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, HEARD_BYTES)
@@ -52,7 +52,7 @@ class Listener:
         self._socket.close()
 
     def listen(self, program: bytes) -> None:
-        """Accept the frames that the filter `program` (see `frames`) accepts."""
+        """Attach the BPF filter `program` (see `frames`), so that the socket receives the matching frames."""
         code = ctypes.create_string_buffer(program, len(program))
         fprog = struct.pack("HP", len(program) // 8, ctypes.addressof(code))
         self._socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, fprog)

@@ -1,1 +1,1 @@
-"""The store: the history of events, for people and their programs. No decision reads it. Only this package uses SQLAlchemy."""
+"""The event history for operators and their tools. Cluster decisions never depend on it. Only this package uses SQLAlchemy."""

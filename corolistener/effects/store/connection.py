@@ -41,7 +41,7 @@ class Connection(Protocol):
 
 
 class SqliteFile:
-    """The SQLite file, which is created with mode 0600. SQLite gives the files beside it the same mode."""
+    """The SQLite file, which is created with mode 0600. SQLite gives its companion files the same mode."""
 
     def __init__(self, path: Path) -> None:
         trust.require(path)

@@ -52,7 +52,7 @@ class Database:
             return int(deleted)
 
     def oldest(self, most: int) -> list[Row]:
-        """Return the first events of an SQLite file, in the order of their arrival."""
+        """Return the oldest events of an SQLite file, in insertion order."""
         with self._begin() as run:
             return [from_sqlite(dict(row)) for row in run("SELECT * FROM event ORDER BY id LIMIT :most", {"most": most})]
 
@@ -93,5 +93,5 @@ def _connection(place: str) -> Connection:
 
 
 def _reason(error: Exception) -> str:
-    """The message of the database in one line, without SQLAlchemy's additions."""
+    """Return the database's error message on one line, without the text that SQLAlchemy adds."""
     return " ".join(str(getattr(error, "orig", None) or error).split())

@@ -30,7 +30,7 @@ CAUSES = {
 }
 """Maps an event code to the code of its cause on another node, and to the fields that must be equal in both events."""
 LEAD_MS = 1000
-"""How long before the start of an incident its timeline begins."""
+"""The timeline of an incident begins this many milliseconds before the incident itself."""
 Boot = tuple[int, str]
 
 
@@ -168,7 +168,7 @@ def _boot(row: Row) -> Boot:
 
 
 def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
-    """Return for each boot the time on its own clock at which the incident began."""
+    """Return the start time of the incident on the monotonic clock of each node's boot."""
     heard = dict[Boot, int]()
     for loss in incident.losses:
         if loss["fields"]["incident"] == incident.id:

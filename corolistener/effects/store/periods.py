@@ -1,4 +1,7 @@
-"""Keeps the tables of periods up to date (see `schema`). They are derived from the events, in the same transaction."""
+"""Updates the period tables, which record how long each state lasted (see `schema`).
+
+Their rows are derived from the events, in the transaction that inserts the events.
+"""
 
 import contextlib
 import json

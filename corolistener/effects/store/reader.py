@@ -124,16 +124,16 @@ class Reader:
         return self._events([*wanted.conditions(), *page], f"time, id LIMIT {most}")
 
     def newest(self, wanted: Wanted, most: int) -> list[Row]:
-        """Return the events that arrived last, in the order of their arrival."""
+        """Return the most recently stored events, in insertion order."""
         return self._events([*wanted.conditions()], f"id DESC LIMIT {most}")[::-1]
 
     def last(self) -> int:
-        """Return the highest id, 0 without events."""
+        """Return the highest event id, or 0 if the store is empty."""
         ((found,),) = self._query("SELECT coalesce(max(id), 0) FROM event")
         return int(found)
 
     def arrived(self, wanted: Wanted, after: int) -> list[Row]:
-        """Return the events whose id is greater than `after`, in the order of their arrival."""
+        """Return the events whose id is greater than `after`, in insertion order."""
         return self._events([("id > ?", (after,)), *wanted.conditions()], "id")
 
     def span(self, start: Row, ms: int | None) -> Span:
@@ -151,7 +151,7 @@ class Reader:
         return Span(start["node"], (before or [start])[-1]["id"], after[0]["id"] - 1 if after else self.last())
 
     def within(self, span: Span, wanted: Wanted, most: int) -> list[Row]:
-        """Return the first events of a span, in the order of their arrival."""
+        """Return the first events of a span, in insertion order."""
         return self._events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.conditions()], f"id LIMIT {most}")
 
     def pasts(self, time: datetime, vm: str | None) -> list[Past]:
@@ -167,7 +167,7 @@ class Reader:
         for observer, cluster in answers("mastership"):
             before = self._events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
             after = self._events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
-            if before:  # skip a time before the oldest event, because some periods of that time have been deleted
+            if before:  # before the observer's oldest event, the history is incomplete because old rows were deleted
                 alive = after[0]["process"] == before[0]["process"] if after else None
                 known = [answer for node, answer in nodes if node == observer]
                 found.append(Past(observer, before[0]["time"], alive, cluster, known, vms.get(observer)))
@@ -183,7 +183,7 @@ class Reader:
         return [_row(each) for each in found]
 
     def _query(self, sql: str, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
-        """Run one query, which is a transaction of its own. A `?` in it stands for a value."""
+        """Run one query in its own transaction. `?` is the placeholder for a parameter."""
         if self._remote:
             sql = sql.replace("?", "%s")
         else:
@@ -194,7 +194,7 @@ class Reader:
 
     @contextlib.contextmanager
     def _failing(self) -> Iterator[None]:
-        """Turn the errors of the system and of the libraries into EffectError."""
+        """Convert errors from the operating system and the database libraries to EffectError."""
         try:
             yield
         except OSError as error:

@@ -41,7 +41,7 @@ class Moment(NamedTuple):
 
 
 class Record(NamedTuple):
-    """A log entry for the store. `nodes`: ids of the nodes that its fields name."""
+    """A log entry for the store. `nodes` lists the ids of the nodes that the entry's fields mention."""
 
     moment: Moment
     severity: str

@@ -41,7 +41,7 @@ class Say(Protocol):
 
 
 class Origin(NamedTuple):
-    """The node that writes the events, and the id of its boot."""
+    """Identifies the source of events: the node id and the boot id."""
 
     node: int
     boot: str

@@ -113,7 +113,7 @@ VERSION = Table(
 
 
 def create(connection: Connection) -> None:
-    """Make the tables in an empty database."""
+    """Create the tables in an empty database."""
     METADATA.create_all(connection)
     connection.execute(insert(VERSION).values(version_num=HEAD))
 

@@ -13,7 +13,7 @@ from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
 
 MOST = 2000
-"""How many events a node sends at most."""
+"""Maximum number of events that a node sends in one answer."""
 OTHERS_MOST = 500
 """Maximum number of additional events that a node sends for an incident, besides the events with the requested codes."""
 TEXT_MOST = 16 * 1024 * 1024
@@ -70,7 +70,7 @@ def encoded(question: Question) -> bytes:
 
 
 def answer(place: str, question: bytes) -> bytes:
-    """Return the answer of the store at `place` for another node. Raises PeerError, ConfigError, EffectError."""
+    """Run another node's query on the store at `place`, and encode the answer. Raises PeerError, ConfigError, EffectError."""
     try:
         sent = look_up(place, _question.decode(question))
     except (msgspec.DecodeError, ValueError) as error:
@@ -83,7 +83,7 @@ def answer(place: str, question: bytes) -> bytes:
 
 
 def look_up(place: str, question: Question) -> Sent:
-    """Return the answer of the store at `place`. Raises ConfigError, EffectError."""
+    """Run a query on the store at `place`, and return the result. Raises ConfigError or EffectError."""
     with closing(Reader(place)) as reader:
         match question:
             case Newest(wanted, most):

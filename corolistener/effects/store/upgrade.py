@@ -8,7 +8,7 @@ from sqlalchemy import URL, Connection, NullPool, create_engine
 
 
 def configuration() -> Config:
-    """Return Alembic's configuration, which needs no file."""
+    """Build Alembic's configuration in memory, without a configuration file."""
     config = Config()
     config.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
     return config
@@ -22,7 +22,7 @@ def upgrade(connection: Connection) -> None:
 
 
 def upgrade_file(path: Path) -> None:
-    """Upgrade an SQLite file in one transaction, so that a kill cannot leave half of a schema."""
+    """Upgrade an SQLite file in one transaction, so that a killed process cannot leave a partially upgraded schema."""
     with create_engine(URL.create("sqlite", database=str(path)), poolclass=NullPool).begin() as connection:
         connection.exec_driver_sql("BEGIN IMMEDIATE")  # sqlite3 does not begin a transaction for schema changes
         upgrade(connection)

@@ -102,8 +102,11 @@ def plainly(work: Callable[[], T]) -> Callable[[], T]:
 
 
 async def within(limit_s: float, work: Callable[[], T]) -> T:
-    """The result of `work`, run in a thread. Raises Fault, or TimeoutError after `limit_s`: the thread then continues."""
-    async with asyncio.timeout(limit_s):  # not wait_for, which may swallow a cancellation
+    """Run `work` in a thread and return its result.
+
+    Raises Fault, or TimeoutError after `limit_s` (the thread keeps running).
+    """
+    async with asyncio.timeout(limit_s):  # wait_for is avoided because it may swallow a cancellation
         return await detached(plainly(work))
 
 

@@ -195,7 +195,7 @@ def policy_of(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
 
 
 def merged(old: Policy, new: Policy) -> Policy:
-    """The policy `new`, with missing values taken from `old`."""
+    """Return the policy `new`, with missing values taken from `old`."""
     said = {name: value for name in Policy.__slots__ if (value := getattr(new, name)) is not None}
     return replace(old, **said)
 
@@ -248,5 +248,5 @@ def canonical(xml: str) -> bytes:
 
 
 def digest(text: bytes) -> str:
-    """The name of a definition: the SHA-256 of its text in hex."""
+    """Return the SHA-256 of a definition's text in hex. This checksum identifies the definition."""
     return hashlib.sha256(text).hexdigest()

@@ -49,10 +49,10 @@ CLOSE_S = 5.0
 REFRESH_S = 60.0
 """Interval of a full check, which finds changes that cause no event: memory or CPUs in a definition, a dead storage server."""
 LACKS_S = 5.0
-"""Interval between capacity measurements while a need of a VM, such as a bridge, is missing on this node."""
+"""Interval between capacity measurements while this node lacks something that a VM needs, such as a bridge."""
 
 FACTS = {"defined": "vm-definition-stays", "discarded": "vm-memory-discarded"}
-"""Maps the facts of an outcome to log codes."""
+"""Maps the keys in the `facts` of an action's outcome to log codes."""
 
 Tell = Callable[[str, Mapping[str, object]], None]
 
@@ -149,7 +149,7 @@ class Hypervisor:
             await asyncio.sleep(pause)
 
     async def _until_lost(self, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`. Raises Fault if the connection is lost first."""
+        """Wait for `work` and return its result. Raises Fault if the connection is lost first."""
         loop = asyncio.get_running_loop()
         done, lost = loop.create_task(work), loop.create_task(self._lost.wait())
         done.add_done_callback(_silent)
@@ -224,7 +224,7 @@ class Hypervisor:
         loop = asyncio.get_running_loop()
 
         def hear(news: Told) -> None:
-            with contextlib.suppress(RuntimeError):  # the loop has ended
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
                 loop.call_soon_threadsafe(self._hear, life, news)
 
         return hear
@@ -252,16 +252,16 @@ class Hypervisor:
         self._look_at(name)
 
     def need(self, needs: frozenset[str]) -> None:
-        """Set the needs of the ledger's VMs. The capacity reports the needs that this node lacks."""
+        """Set what the managed VMs need from a node, such as bridges. The capacity report lists the items missing here."""
         if needs != self._room.needs:
             self._room.needs = needs
             if self._lines is not None:
                 self._spawn(self._remeasure(self._lines))
 
     def manage(self, names: Mapping[str, VmName]) -> None:
-        """Set the ledger's VMs, by UUID. The map identifies the QEMU process of a VM of which libvirt has no record at all."""
+        """Set the managed VMs, by UUID. This map is used to identify orphaned QEMU processes that libvirt has no record of."""
         if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
-            self._lost.set()  # force a reconnect, which ends the orphaned process
+            self._lost.set()  # force a reconnect, which terminates the orphaned process
         self._managed = names
 
     async def _remeasure(self, lines: Lines) -> None:
@@ -368,7 +368,8 @@ class Hypervisor:
 
     def _tell(self, name: VmName, sight: Sight | None) -> None:
         was = self._sights.get(name)
-        # If this read still shows the same instance, it may predate a recorded stop event. Leave that event for the next read.
+        # If this read still shows the same instance, the read may be older than a recorded stop event. Keep that event for the
+        # next read.
         there = sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
         by_user = None if there else self._ends.take(name)
         self._notice(name, sight, was)
@@ -434,7 +435,7 @@ class Hypervisor:
             self._spawn(self._stop_autostart(lines, name))
 
     async def _stop_autostart(self, lines: Lines, name: VmName) -> None:
-        with contextlib.suppress(Fault, TimeoutError):  # tried again when the VM is read again
+        with contextlib.suppress(Fault, TimeoutError):  # on failure, this is retried at the next read of the VM
             await within(LOOK_S, lambda: operations.stop_autostart(lines, name))
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
@@ -458,7 +459,8 @@ class Hypervisor:
         if lines is None:
             raise EffectError(kind, f"the hypervisor does not answer: {self._why}")
         if isinstance(action, StartVm) and (was := self._sights.get(action.vm.name)) is not None:
-            # Drop the previous instance, as the core did. Otherwise a late read could report that the new instance has ended.
+            # Forget the previous instance, as the core already has. Otherwise a delayed read could find the old instance gone,
+            # and the core would conclude that the new instance has stopped.
             self._sights[action.vm.name] = replace(was, id=-1, observed=None)
         flight = self._flights.perform(
             action, lines, self._guard(lines), self._definition, self._keep_text, self._settings, self._ends
@@ -487,7 +489,7 @@ class Hypervisor:
         return why
 
     def _landed(self, name: VmName) -> None:
-        """Handle the return of a call: mark earlier reads as stale, and read the VM again."""
+        """Called when a libvirt call returns: marks earlier reads of the VM as stale, and reads the VM again."""
         self._turns[name] += 1
         self._look_at(name)
 

@@ -111,7 +111,7 @@ def survey(lines: Lines, rules: Rules) -> dict[VmName, Sight]:
 
 
 def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
-    """The current state of a domain, correct only if the domain does not change meanwhile."""
+    """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
     number, active = max(domain.ID(), -1), domain.isActive()
     now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
     state, reason = domain.state()

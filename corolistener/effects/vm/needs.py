@@ -13,7 +13,7 @@ KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
 KIB = {"": 1, "k": 1, "kib": 1, "m": 1024, "mib": 1024, "g": 1024**2, "gib": 1024**2}
 ON_DISK = ("file ", "directory ", "hugepages ", "bridge ", "device ")
-"""Prefixes of the needs that can be checked without libvirt."""
+"""Prefixes of the VM needs (such as files and directories) that can be checked without libvirt."""
 ENDS = ("serial", "parallel", "console", "channel")
 """Character devices of a VM that are connected to a file, socket or device on the node."""
 FILES = ("os/kernel", "os/initrd", "os/dtb", "os/loader", "os/acpi/table", "devices/emulator", "devices/rng/backend")
@@ -24,7 +24,7 @@ FILE_ATTRIBUTES = (
 
 
 def needs_of(top: Element) -> Iterator[str]:
-    """Yield the needs of a definition, except disks (see texts.Disk) and devices that bind the VM to its node."""
+    """Yield what a VM definition needs from a node, except disks and devices that bind the VM to its node."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
         yield from sorted(of_cpu(cpu_of(top)))

@@ -1,4 +1,4 @@
-"""Measures this node's capacity for VMs: memory, cpus, reachable declared storage, and missing needs of VMs."""
+"""Measures this node's capacity for VMs: memory, CPUs, reachable shared storage, and what VMs need but this node lacks."""
 
 import asyncio
 from collections import defaultdict
@@ -35,7 +35,7 @@ class Room:
         self._told = None
 
     async def measure(self, lines: Lines, pools: frozenset[str]) -> Capacity | None:
-        """The capacity if it has changed, otherwise None. `pools` are the active pools. Raises Fault, TimeoutError."""
+        """Return the capacity if it has changed, otherwise None. `pools` lists the active pools. Raises Fault, TimeoutError."""
 
         needs, declared = self.needs, self._settings.shared_storage
 

@@ -192,8 +192,10 @@ def _create(call: Call, domain: Domain) -> None:
 
 
 def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
-    """Label the running instance, not the definition. The label ends with the instance, so an instance that is started by hand
-    does not inherit it. An empty label is removed."""
+    """Write our label to the running instance, not to the definition. An empty label is removed.
+
+    The label disappears when the instance stops, so a manually started instance does not inherit it.
+    """
     if not (generation or suspended or ending):
         domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, LIVE)
         return
@@ -298,7 +300,7 @@ def _abort(domain: Domain) -> None:
 
 
 def abort(lines: Lines, name: VmName) -> None:
-    """Abort libvirt's current job on a VM, if libvirt can."""
+    """Abort libvirt's current job on a VM, if the job can be aborted."""
     with lines.line() as connection:
         domain = find(connection, name)
         if domain is not None:
@@ -324,7 +326,7 @@ def stop(call: Call, action: StopVm) -> Outcome:
 
 
 def _forget(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome:
-    """Undefine the VM, but keep data that cannot be restored: firmware variables, a TPM, a saved memory, snapshots."""
+    """Undefine the VM, but keep data that cannot be restored: firmware variables, TPM state, saved memory, snapshots."""
     domain = find(connection, action.name)
     if domain is None or is_other(domain, action.uuid) or not domain.isPersistent():
         return outcome

@@ -1,8 +1,8 @@
-"""Determines why an instance ended: a user ended it, we ended it, or it failed or moved.
+"""Determines why an instance stopped: a user stopped it, this daemon stopped it, it crashed, or it migrated.
 
-libvirt first reports SHUTDOWN: either the guest turned itself off, or the node told QEMU to end. STOPPED follows. If a call to
-libvirt destroyed, shut down or saved the VM, the stop is attributed to a user, unless this daemon requested it. A crash, a
-killed QEMU and a migration are never attributed to a user.
+libvirt first reports SHUTDOWN: either the guest powered itself off, or QEMU was terminated from the node. STOPPED follows. If a
+call to libvirt destroyed, shut down or saved the VM, the stop is attributed to a user, unless this daemon requested it. A
+crash, a killed QEMU and a migration are never attributed to a user.
 """
 
 import math
@@ -31,7 +31,7 @@ REMEMBERED = {
     libvirt.VIR_DOMAIN_SHUTOFF_FAILED: False,
     libvirt.VIR_DOMAIN_SHUTOFF_MIGRATED: False,
 }
-"""Maps libvirt's reason for the shut-off state to whether a user ended the VM. A restart of libvirtd deletes the reason."""
+"""Maps libvirt's shut-off reason to whether a user stopped the VM. libvirtd loses the reason when it restarts."""
 
 
 class Ends:
@@ -48,7 +48,7 @@ class Ends:
         self._asked[name] = self._clock() + within_s
 
     def begin(self, name: VmName) -> None:
-        """Record that we start the VM. Earlier requests to end it no longer apply."""
+        """Record that this daemon is starting the VM. Earlier stop requests no longer apply."""
         self._asked.pop(name, None)
 
     def shutdown(self, name: VmName, detail: int) -> None:
@@ -56,7 +56,7 @@ class Ends:
         self._turned_off[name] = detail
 
     def stopped(self, name: VmName, detail: int) -> None:
-        """Record libvirt's STOPPED event, and decide whether a user ended the instance."""
+        """Record libvirt's STOPPED event, and decide whether a user stopped the instance."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
         if self._asked.get(name) != math.inf:  # inf: our stop call is still in flight, and sets the deadline when it returns
             self._asked.pop(name, None)
@@ -65,7 +65,7 @@ class Ends:
         self._ended[name] = not ours and not killed and detail in WILFUL
 
     def take(self, name: VmName) -> bool | None:
-        """Whether a user ended the instance; None if it has not ended since the last call."""
+        """Return whether a user stopped the instance, or None if the instance has not stopped since the last call."""
         return self._ended.pop(name, None)
 
     def remembered(self, name: VmName, reason: int) -> bool | None:

@@ -1,4 +1,4 @@
-"""Fixtures for every kind of hypervisor, and a node with a real one."""
+"""Fixtures for each kind of hypervisor, including lab nodes with real libvirtd and QEMU."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,7 @@ from .stages import Pretended, Qemu, Simulated, Stage, clean, two_of
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two nodes with libvirtd. A test that breaks one must repair it."""
+    """Two nodes with libvirtd. A test that breaks a node must repair it."""
     if reason := cannot() or cannot_carry():
         pytest.skip(f"no lab here: {reason}")
     with Cluster(nodes=2, hypervisor=True) as cluster:
@@ -27,7 +27,7 @@ def qemu(cluster: Cluster) -> Iterator[Qemu]:
 
 @pytest.fixture
 def pair(cluster: Cluster) -> Iterator[tuple[Qemu, Qemu]]:
-    """An effect on each of two nodes."""
+    """Two nodes, each with its own hypervisor effect."""
     yield from two_of(Qemu, cluster)
 
 
@@ -39,7 +39,7 @@ def pretended() -> Iterator[Pretended]:
 
 @pytest.fixture(params=["simulated", "pretended", "qemu"])
 def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
-    """Every hypervisor in turn."""
+    """Runs the test once for each kind of hypervisor."""
     if request.param == "simulated":
         yield Simulated()
     else:

@@ -1,6 +1,6 @@
-"""Stages run the same test on every hypervisor: the simulator's, libvirt's test hypervisor, and real QEMU.
+"""Test setups ("stages") that run the same test on the simulator's hypervisor, libvirt's test hypervisor, and real QEMU.
 
-A stage has the effect under test, the events so far, and methods that act on VMs like a user.
+A stage contains the effect under test, the events received so far, and methods that act on VMs as a user would.
 """
 
 import asyncio
@@ -58,7 +58,7 @@ TEST_XML = """\
 
 
 async def eventually(condition: Callable[[], T], what: object = "", limit_s: float = LIMIT_S) -> T:
-    """Return the first true value of `condition`. Fails after a long timeout, and then shows `what`."""
+    """Poll `condition` and return its first truthy result. After a long timeout, fails with the message `what`."""
     end = time.monotonic() + limit_s
     while not (value := condition()):
         assert time.monotonic() < end, f"it never became true: {what() if callable(what) else what}"
@@ -105,7 +105,7 @@ class Listener:
 
 
 class Stage(ABC):
-    """`vm` returns a VM that can be started here. Methods `..._by_hand` act like a user, not like the daemon."""
+    """The common interface of the test setups. `vm` returns a startable VM. The `..._by_hand` methods simulate a user."""
 
     crashes = True
 
@@ -118,7 +118,7 @@ class Stage(ABC):
 
     @abstractmethod
     async def open(self) -> None:
-        """Connect a daemon. Returns when everything has been listed."""
+        """Connect to the hypervisor as a daemon would. Returns when all VMs have been listed."""
 
     @abstractmethod
     async def close(self) -> None:
@@ -165,7 +165,7 @@ class Stage(ABC):
 
 
 class Simulated(Stage):
-    """The simulator's hypervisor. Its time passes while a test waits."""
+    """The simulator's hypervisor. Simulated time advances while a test waits."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -207,7 +207,7 @@ class Simulated(Stage):
 
 
 class Libvirt(Stage):
-    """The effect on a libvirt, and a second connection for the user's actions."""
+    """The effect connected to libvirt, plus a second connection that simulates a user's actions."""
 
     def __init__(self, uri: str, storage: str, **options: Any) -> None:
         super().__init__()
@@ -330,7 +330,7 @@ Q = TypeVar("Q", bound=Qemu)
 
 
 def two_of(kind: type[Q], cluster: Cluster) -> Iterator[tuple[Q, Q]]:
-    """Yield an effect on each of two nodes. VMs can be migrated between them."""
+    """Yield two nodes, each with its own hypervisor effect. VMs can be migrated between them."""
     one, two = (kind(node.hypervisor, migrate_uri="qemu+tcp://{address}/system?unsafe=1") for node in cluster.nodes)
     two.prefix, two.shelf = one.prefix, one.shelf
     for _ in clean(one):
@@ -352,7 +352,7 @@ def migration(stage: Qemu, vm: Vm, to: Qemu) -> MigrateVm:
 
 @contextlib.asynccontextmanager
 async def opened(stage: Stage) -> AsyncIterator[Stage]:
-    """Yield the stage with its daemon connected."""
+    """Yield the test setup after connecting it to the hypervisor."""
     await stage.open()
     try:
         yield stage

@@ -1,4 +1,4 @@
-"""What the core relies on from every hypervisor, the simulator's and the real ones."""
+"""Contract tests: the behaviour that the core expects from every hypervisor, simulated or real."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Whether the end of an instance was its user's will."""
+"""Tests how the daemon decides whether a user stopped an instance on purpose."""
 
 import libvirt
 import pytest

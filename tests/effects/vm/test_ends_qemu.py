@@ -1,4 +1,4 @@
-"""Ends of instances on real libvirt: many at a time, while the machine has other work."""
+"""Tests the reported stop causes on real libvirt, when many instances stop at once on a loaded machine."""
 
 import asyncio
 import multiprocessing
@@ -20,7 +20,7 @@ def _busy() -> None:
 
 @contextmanager
 def load(processes: int) -> Iterator[None]:
-    """Run processes that only use the processors."""
+    """Run busy-loop processes to load the CPUs."""
     workers = [multiprocessing.get_context("fork").Process(target=_busy, daemon=True) for _ in range(processes)]
     for each in workers:
         each.start()
@@ -33,7 +33,7 @@ def load(processes: int) -> Iterator[None]:
 
 
 def test_what_users_destroy_and_undefine_is_never_told_as_a_crash(qemu: Qemu) -> None:
-    """libvirt's list omits the VM before libvirt's event has been read, but the first reported cause must be right."""
+    """The VM disappears from libvirt's list before its stop event is read. The first reported cause must still be correct."""
 
     async def story() -> None:
         async with opened(qemu):

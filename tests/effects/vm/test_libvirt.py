@@ -183,7 +183,7 @@ def test_a_vm_on_a_disk_of_this_node(stage: Libvirt) -> None:
             why = dict(stage.effect_.unmanaged())[vm.name]
             assert f"/var/lib/elsewhere/{vm.name}.img" in why
             assert vm.name not in stage.told.instances
-            if isinstance(stage, Pretended):  # QEMU would need the disk
+            if isinstance(stage, Pretended):  # real QEMU cannot start the VM, because the disk does not exist
                 stage.start_by_hand(vm)
                 await eventually(lambda: vm.name in stage.told.instances)
                 assert stage.told.instances[vm.name].unmanaged == why, "what runs is reported, whatever the settings say"
@@ -251,7 +251,7 @@ def test_a_local_disk_binds_a_vm_to_its_node(manage: Manage) -> None:
             await stage.see(vm, RUNNING, 0)
             assert stage.told.instances[vm.name].vm.nodes == {ME}
             assert stage.told.instances[vm.name].vm.storages == frozenset()
-            test = VmName("test")  # it is part of libvirt's test hypervisor, and has no disks
+            test = VmName("test")  # this VM is built into libvirt's test hypervisor, and has no disks
             await eventually(lambda: test in stage.told.instances, "what runs is reported, whatever the settings say")
             assert bool(stage.told.instances[test].unmanaged) is (manage is Manage.TAGGED)
 
@@ -260,7 +260,7 @@ def test_a_local_disk_binds_a_vm_to_its_node(manage: Manage) -> None:
 
 
 def test_nobody_answers() -> None:
-    """`open` returns, actions fail with a reason, and there is one note for any number of retries."""
+    """If libvirt is unreachable, `open` still returns, actions fail with a reason, and the problem is logged only once."""
 
     async def story() -> None:
         stage = Pretended()

@@ -21,7 +21,7 @@ PKI = "/etc/pki/qemu"
 
 @pytest.fixture
 def pair(cluster: Cluster) -> Iterator[tuple[Qemu, Qemu]]:
-    """An effect on each of two nodes, with encryption switched on."""
+    """Two nodes, each with its own hypervisor effect, and with encrypted migration enabled."""
     one, two = (Qemu(node.hypervisor, migrate_uri=MIGRATE_URI, migrate_tls=True) for node in cluster.nodes)
     two.prefix, two.shelf = one.prefix, one.shelf
     for _ in clean(one):
@@ -30,7 +30,7 @@ def pair(cluster: Cluster) -> Iterator[tuple[Qemu, Qemu]]:
 
 
 def certify(nodes: list[Node], directory: Path) -> None:
-    """Create an authority, and on each node a certificate for its address, for both directions."""
+    """Create a CA, and for each node a certificate for its address that is valid as both server and client."""
 
     def openssl(*words: str) -> None:
         subprocess.run(["openssl", *words], cwd=directory, check=True, capture_output=True)

@@ -1,4 +1,4 @@
-"""What definitions need from a node: the node reports what it lacks, and a VM starts and migrates without a missing CD."""
+"""Tests that a node reports what VMs need but it lacks, and that a VM starts and migrates even if its CD image is missing."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -58,7 +58,7 @@ def test_a_node_reports_what_it_lacks_until_it_is_there(pretended: Pretended, tm
 
 
 def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """The event loop starts the threads. With one for each need, it would stand still."""
+    """Starting one thread for each needed item would stall the event loop, because the loop starts the threads."""
     started = list[Callable[[], object]]()
 
     def counted(function: Callable[[], object]) -> Awaitable[object]:
@@ -112,7 +112,7 @@ def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(qem
 
 
 def test_vms_are_watched_while_the_daemon_for_pools_is_away(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Debian has no modular daemons, so the library's call fails here as it does without virtstoraged."""
+    """Debian has no modular libvirt daemons, so the test makes the library call fail as it would without virtstoraged."""
 
     def away(*_: object) -> None:
         raise libvirt.libvirtError("Failed to connect socket to '/run/libvirt/virtstoraged-sock'")
@@ -131,7 +131,7 @@ def test_vms_are_watched_while_the_daemon_for_pools_is_away(monkeypatch: pytest.
 
 
 def test_a_vm_starts_and_migrates_without_its_cd(pair: tuple[WithCd, WithCd], cluster: Cluster) -> None:
-    """The file is only on the first node. The drive is empty on the second one, and its log says so."""
+    """The CD image exists only on the first node. On the second node the drive is empty, and that node logs this."""
 
     async def story() -> None:
         one, two = pair

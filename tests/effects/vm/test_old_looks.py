@@ -1,4 +1,4 @@
-"""A look at a VM takes time: when its result is processed, the instance may have ended."""
+"""Reading a VM's state takes time, so the instance may already have stopped when the result is processed."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from .stages import RUNNING, Libvirt, opened
 
 
 def test_a_look_from_before_the_end_does_not_lose_its_cause(pretended: Libvirt) -> None:
-    """Otherwise the end counts as a crash, and a VM that its user has shut down is started again."""
+    """If a stale read discarded the stop cause, a user's shutdown would count as a crash, and the VM would be restarted."""
 
     async def story() -> None:
         async with opened(pretended):

@@ -18,7 +18,7 @@ from .stages import RUNNING, Qemu, eventually, opened
 
 
 def pause(stage: Qemu, name: str) -> Pause | None:
-    """Return the last reported pause, or None if the VM runs."""
+    """Return the last reported pause reason, or None if the VM is running."""
     instance = next((each for known, each in stage.told.instances.items() if known == name), None)
     return instance.pause if instance is not None and instance.state is not RUNNING else None
 

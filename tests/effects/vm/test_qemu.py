@@ -1,4 +1,4 @@
-"""Real QEMU and libvirtd: processes that die or hang, migrations, and who ended a VM."""
+"""Tests with real QEMU and libvirtd: processes that die or hang, migrations, and detecting who stopped a VM."""
 
 import asyncio
 import os
@@ -82,7 +82,10 @@ def test_a_vm_that_ends_while_libvirtd_is_away(qemu: Qemu) -> None:
 
 
 def test_libvirtd_stands_still(qemu: Qemu) -> None:
-    """Only callers wait for it. The effect detects the silence by itself, and lists the VMs again when libvirtd continues."""
+    """A hanging libvirtd blocks only its callers.
+
+    The effect detects the hang, and lists the VMs again when libvirtd recovers.
+    """
 
     async def story() -> None:
         async with opened(qemu):
@@ -91,7 +94,7 @@ def test_libvirtd_stands_still(qemu: Qemu) -> None:
             try:
                 asked = asyncio.create_task(qemu.suspend(vm))
                 with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(asked, 0.5)  # a lane's deadline: the event loop is free to keep it
+                    await asyncio.wait_for(asked, 0.5)  # the timeout fires because the event loop is not blocked
                 await eventually(lambda: not qemu.told.known)
                 outcome = await qemu.suspend(vm)
                 assert outcome.result is Result.FAILED
@@ -120,7 +123,7 @@ def test_many_calls_are_under_way_when_libvirtd_stands_still(qemu: Qemu) -> None
             finally:
                 qemu.libvirtd.resume()
             await eventually(lambda: qemu.told.known)
-            await qemu.see(vms[0], SUSPENDED, 1)  # libvirtd still does what was requested
+            await qemu.see(vms[0], SUSPENDED, 1)  # libvirtd executes the pending request after it resumes
             assert (await qemu.resume(vms[0])).result is Result.DONE
             await executes(qemu, vms[0])
 
@@ -189,7 +192,7 @@ def test_a_start_that_hangs_does_not_keep_others_from_being_suspended(qemu: Qemu
             await eventually(lambda: sluggish.hangs(slow))
             assert (await qemu.suspend(other)).result is Result.DONE
             await qemu.see(other, SUSPENDED, 1)
-            start.cancel()  # like the lane when it starts a releasing action
+            start.cancel()  # the lane cancels a start in this way when a stop or suspend is submitted
             assert (await qemu.suspend(slow)).result is Result.DONE, "it begins suspended"
             sluggish.go()
             await qemu.see(slow, SUSPENDED, 2)
@@ -216,7 +219,7 @@ def test_a_start_that_hangs_is_ended_by_a_stop(qemu: Qemu) -> None:
 
 
 def test_a_resume_that_nobody_waits_for_counts_as_running(qemu: Qemu) -> None:
-    """QEMU hangs during a resume. The instance is not certainly suspended until that call has returned."""
+    """QEMU hangs during a resume. Until that call returns, the instance cannot be assumed to be suspended."""
 
     async def story() -> None:
         async with opened(qemu):
@@ -273,7 +276,7 @@ def test_ten_are_suspended_at_once(qemu: Qemu, capsys: pytest.CaptureFixture[str
     asyncio.run(story())
 
 
-# -- who ended the VM
+# -- who stopped the VM
 
 
 @pytest.mark.parametrize("who", ["us", "user", "guest's node"])
@@ -363,7 +366,7 @@ def test_a_copy_goes_to_another_node(pair: tuple[Qemu, Qemu]) -> None:
 
 
 async def under_way(one: Qemu, two: Qemu) -> tuple[Vm, "asyncio.Task[Outcome]"]:
-    """Start a migration that takes long: 10 MiB that cannot be compressed, at 1 MiB/s."""
+    """Start a slow migration: 10 MiB of incompressible memory at 1 MiB/s."""
     noise = one.libvirtd.node.cluster.storage.directory / "noise"
     noise.write_bytes(random.Random(1).randbytes(10 << 20))
     one.options = ("-device", f"loader,file={SHARED}/noise,addr=0x200000,force-raw=on")

@@ -1,4 +1,4 @@
-"""What libvirt refuses: a start that no retry can help, a migration, and the removal of a definition."""
+"""Operations that libvirt rejects: starts that fail permanently, migrations, and the removal of a definition."""
 
 import asyncio
 from dataclasses import replace
@@ -94,7 +94,7 @@ def test_a_vm_with_snapshots_is_reported_as_immovable_until_they_are_deleted(
     async def story() -> None:
         async with opened(one), opened(two):
             vm = await running(one, "größe 日本語")
-            for number, options in enumerate([("--disk-only",), ()], 1):  # an external one, then an internal one
+            for number, options in enumerate([("--disk-only",), ()], 1):  # first an external snapshot, then an internal one
                 one.libvirtd.virsh("snapshot-create-as", vm.name, f"s{number}", *options)
                 await eventually(partial(hindered, one, vm, "a snapshot" if number == 1 else "2 snapshots"))
             assert f"`virsh snapshot-delete '{vm.name}' SNAPSHOT`" in obstacle(one, vm)
@@ -132,7 +132,7 @@ def test_a_vm_whose_disk_is_copied_is_immovable_until_that_ends(pair: tuple[Qemu
 
 
 def test_autostart_that_is_set_again_by_hand_is_switched_off_again(qemu: Qemu, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also for a VM that does not run here: libvirt would start it beside the other nodes when this node boots."""
+    """Autostart is also disabled for a VM that does not run here. At boot, libvirt would otherwise start a second instance."""
     watched(qemu, monkeypatch)
 
     async def story() -> None:
@@ -150,7 +150,7 @@ def test_autostart_that_is_set_again_by_hand_is_switched_off_again(qemu: Qemu, m
     asyncio.run(story())
 
 
-# -- a saved memory, and definitions that stay
+# -- saved memory images, and definitions that are not removed
 
 
 def notes(stage: Qemu, code: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Reading and writing definitions, and the storage that contains a disk."""
+"""Tests reading and writing VM definitions, and finding the storage that contains a disk."""
 
 from xml.etree import ElementTree
 
