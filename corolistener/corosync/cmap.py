@@ -206,10 +206,10 @@ def _raw(value: Value, kind: Type) -> bytes:
     """The inverse of `_value`. Raises TypeError or OverflowError if `value` does not fit the type `kind`."""
     if isinstance(value, (str, bytes)):
         if kind != (Type.STRING if isinstance(value, str) else Type.BINARY):
-            raise TypeError(f"{value!r} is no {kind.name}")
+            raise TypeError(f"{value!r} is not a valid {kind.name}")
         return encoded(value)
     if kind not in _NUMBERS:
-        raise TypeError(f"{value!r} is no {kind.name}")
+        raise TypeError(f"{value!r} is not a valid {kind.name}")
     return ffi.buffer(ffi.new(_NUMBERS[kind], value))[:]
 
 

@@ -29,7 +29,7 @@ class LibraryUnavailable(CsError):
 
 
 class VersionMismatch(CsError):
-    status, name, meaning = 3, "CS_ERR_VERSION", "library and corosync do not fit together"
+    status, name, meaning = 3, "CS_ERR_VERSION", "the library version is incompatible with corosync"
 
 
 class InitFailed(CsError):
@@ -43,11 +43,11 @@ class Timeout(CsError):
 class TryAgain(CsError):
     """A temporary condition: the membership is changing, or a queue is full. The caller must retry, with its own deadline."""
 
-    status, name, meaning = 6, "CS_ERR_TRY_AGAIN", "not now, try again"
+    status, name, meaning = 6, "CS_ERR_TRY_AGAIN", "temporarily unavailable, try again"
 
 
 class InvalidParam(CsError):
-    status, name, meaning = 7, "CS_ERR_INVALID_PARAM", "an argument is not acceptable"
+    status, name, meaning = 7, "CS_ERR_INVALID_PARAM", "invalid argument"
 
 
 class NoMemory(CsError):
@@ -77,7 +77,7 @@ class NameTooLong(CsError):
 
 
 class Exist(CsError):
-    status, name, meaning = 14, "CS_ERR_EXIST", "it exists already"
+    status, name, meaning = 14, "CS_ERR_EXIST", "the object already exists"
 
 
 class NoSpace(CsError):

@@ -200,7 +200,7 @@ class Versions:
             text = _kept(target, previous.version)
             if hashlib.sha256(text).hexdigest() != previous.sha256:
                 path = str(_kept_path(target, previous.version))
-                raise ConfigError(path, 0, f"the kept file is not the one that was in force, {previous}")
+                raise ConfigError(path, 0, f"the kept file does not match the previous version, {previous}")
             _put(target, target, text, files.owner_of(target.stat()))
             self.in_force = text
         return (("restored", str(previous)),)
@@ -313,5 +313,5 @@ def _lock(descriptor: int, path: Path) -> None:
             return fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             if time.monotonic() >= end:
-                raise OSError(errno.EAGAIN, "another process is writing here", str(path)) from None
+                raise OSError(errno.EAGAIN, "another process is writing to this directory", str(path)) from None
         time.sleep(LOCK_RETRY_S)

@@ -73,4 +73,4 @@ def objection(text: bytes) -> str | None:
     if done.returncode == 0:
         return ""
     told = SAID.search(done.stderr.decode(errors="replace"))
-    return told[1].strip() if told else f"it ends with status {done.returncode}"
+    return told[1].strip() if told else f"corosync exited with status {done.returncode}"

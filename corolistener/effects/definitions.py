@@ -102,7 +102,7 @@ class Definitions:
 
     def _keep(self, name: VmName, definition: str, text: bytes) -> None:
         if checksum(text) != definition:
-            raise EffectError("definition", f"what was told of {name} is not what it was called")
+            raise EffectError("definition", f"the checksum of the definition of {name} is not what it was declared to be")
         path = self._path(name, definition)
         try:
             new = [each for each in (path.parent, *path.parents) if not each.exists()]

@@ -128,7 +128,7 @@ class FenceAgents:
                     self._raise(interrupted, node)
             return Outcome(Result.DONE)
         if node == self._me:
-            raise EffectError("Fence", "this is the node itself")
+            raise EffectError("Fence", "a node cannot fence itself")
         if not (levels := self._levels(node)):
             raise EffectError("Fence", f"no fence agent is configured for node {node}")
         async with self._turns.setdefault(node, asyncio.Lock()):
@@ -184,7 +184,7 @@ class FenceAgents:
         name = self._names.get(node, "")
         if not name and any("{name}" in value for _, value in agent.options):
             raise EffectError(
-                "Fence", f"{agent.program}: its options want the name of node {node}, which has none in corosync.conf"
+                "Fence", f"{agent.program}: its options need the name of node {node}, which has none in corosync.conf"
             )
         return tuple((key, value.replace("{node}", str(node)).replace("{name}", name)) for key, value in agent.options)
 

@@ -171,8 +171,8 @@ def _loaded(path: Path) -> bytes | None:
         raise ConfigError(str(path), 0, error.strerror or str(error)) from None
     mode = stat.S_IMODE(look.st_mode)
     if mode & 0o077:
-        raise ConfigError(str(path), 0, f"others may read or write this key (mode {mode:04o}): chmod 0400, or make another")
+        raise ConfigError(str(path), 0, f"others may read or write this key (mode {mode:04o}): chmod 0400, or create a new key")
     trust.require(path)
     if len(key) < KEY_LEAST:
-        raise ConfigError(str(path), 0, f"{len(key)} bytes are no key: make one with `corolistener config keygen`")
+        raise ConfigError(str(path), 0, f"{len(key)} bytes are too few for a key: create one with `corolistener config keygen`")
     return key

@@ -147,7 +147,9 @@ class LedgerFile:
         db.execute("BEGIN IMMEDIATE")
         found = _version(db)
         if not action.whole and found != self._version:
-            raise EffectError("Record", f"{self.path} has version {found}, not {self._version}: all must be written")
+            raise EffectError(
+                "Record", f"{self.path} has version {found}, not {self._version}: the whole ledger must be rewritten"
+            )
         if action.whole:
             db.execute("DELETE FROM ledger")
         db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.absent(action.rows))
@@ -234,9 +236,9 @@ class LedgerFile:
         db = self._connected()
         schema, application = _number(db, "user_version"), _number(db, "application_id")
         if application != APPLICATION or schema < 1:
-            raise Damaged("it is another program's, or cut short")
+            raise Damaged("it belongs to another program, or is truncated")
         if schema > SCHEMA:
-            why = f"a newer corolistener wrote it (schema {schema}, this one knows {SCHEMA}): use that one"
+            why = f"a newer corolistener wrote it (schema {schema}, this one knows {SCHEMA}): upgrade corolistener"
             raise ConfigError(str(self.path), 0, why)
         db.execute(WAL).fetchall()
         _examine(db)
@@ -278,7 +280,7 @@ class LedgerFile:
         """
         look = os.lstat(self.path)
         if not stat.S_ISREG(look.st_mode) or look.st_uid != os.geteuid():
-            raise Damaged("it is not a regular file of ours")
+            raise Damaged("it is not a regular file owned by this user")
         if stat.S_IMODE(look.st_mode) != 0o600:
             os.chmod(self.path, 0o600)
         return look.st_dev, look.st_ino
@@ -317,7 +319,7 @@ def _content(db: sqlite3.Connection) -> list[rows.Row]:
     for kind, key, text, total in db.execute("SELECT kind, key, row, sum FROM ledger"):
         try:
             if _sum(kind, key, text) != total:
-                raise ValueError(f"the row {kind} {key!r} has another checksum")
+                raise ValueError(f"the row {kind} {key!r} has a wrong checksum")
             found.append(rows.decode(kind, key, text))
         except (ValueError, TypeError, AttributeError, RecursionError) as error:
             raise Damaged(str(error)) from error
@@ -333,7 +335,7 @@ def _beside(db: sqlite3.Connection) -> tuple[marks.Marks, tuple[tuple[NodeId, Ve
     found = {}
     for name, text, total in db.execute("SELECT name, row, sum FROM beside"):
         if _sum("beside", name, text) != total:
-            raise Damaged(f"the row beside {name!r} has another checksum")
+            raise Damaged(f"the metadata row {name!r} has a wrong checksum")
         found[name] = text
     try:
         heard = msgspec.json.decode(found.get("heard", "[]"), type=tuple[tuple[NodeId, Version], ...])

@@ -112,7 +112,7 @@ class Counter:
             descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
             try:
                 if os.fstat(descriptor).st_uid != os.geteuid():
-                    raise OSError(errno.EPERM, "somebody else's")
+                    raise OSError(errno.EPERM, "the file belongs to another user")
                 total, _, body = os.read(descriptor, 4096).partition(b" ")
             finally:
                 os.close(descriptor)
@@ -125,5 +125,5 @@ class Counter:
         """Compare a ledger's version and serial with the counter. Returns why the ledger is outdated or foreign, or ''."""
         known, newest = self.read()
         if known and serial and known != serial:
-            return "it is another ledger than the one that this node has written"
+            return "it is not the ledger that this node wrote"
         return f"this node had written version {newest}, and the file has version {version}" if newest > version else ""

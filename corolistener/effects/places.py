@@ -45,7 +45,7 @@ def prepare_state(directory: str) -> str | None:
             raise ConfigError(
                 directory,
                 0,
-                f"others can write here (mode {mode:04o}): look at what is in it, then chmod 0700 {quote(str(path))}",
+                f"others can write here (mode {mode:04o}): inspect its contents, then chmod 0700 {quote(str(path))}",
             )
         if mode & 0o077:
             path.chmod(PRIVATE)
@@ -112,7 +112,7 @@ def judged(look: os.stat_result, path: Path) -> str | None:
     """Like `stranger`, for a given `lstat` result. Hard links are refused: our locks, logs and ledgers have only one name."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")
-        return f"there is {kind} in its place, of {trust.user(look.st_uid)}: remove {path}"
+        return f"there is {kind} in its place, owned by {trust.user(look.st_uid)}: remove {path}"
     if look.st_uid not in (0, os.geteuid()):
         return f"it belongs to {trust.user(look.st_uid)}: remove {path}"
     if look.st_nlink > 1:

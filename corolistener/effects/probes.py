@@ -71,7 +71,7 @@ class Probes:
             return await asyncio.wait_for(asyncio.shield(looking), HANGS_S)
         except TimeoutError:
             looking.add_done_callback(lambda done: done.cancelled() or done.exception())
-            return (f"a look at the directories has not ended within {HANGS_S:.0f} s",)
+            return (f"the directory check did not finish within {HANGS_S:.0f} s",)
 
 
 def problems(needs: Needs) -> tuple[str, ...]:

@@ -378,7 +378,7 @@ def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
     except ConfigError as error:
         raise PeerError(file.node, str(error)) from None
     if (encoded(facts.cluster_name), facts.config_version) != (file.cluster, file.version):
-        raise PeerError(file.node, "the file is not the one that the answer says")
+        raise PeerError(file.node, "the received file does not match the id in the answer")
     if asker.cluster and asker.cluster != file.cluster:
         raise PeerError(file.node, f"a node of another cluster, {facts.cluster_name!r}")
     return facts
@@ -443,7 +443,7 @@ def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
     best = min(newest, key=lambda answer: (-counts[answer.id], answer.node))
     if len(counts) == 1:
         return best, []
-    return best, [f"version {version} has {len(counts)} contents in the cluster: that of node {best.node} is taken"]
+    return best, [f"version {version} has {len(counts)} variants in the cluster: using the file of node {best.node}"]
 
 
 def _doubts(local: Local, best: Answered) -> list[str]:

@@ -184,7 +184,7 @@ class PullServer:
         except (PeerError, EOFError, OSError) as error:
             self._failed(writer, str(error))
         except asyncio.CancelledError:
-            self._failed(writer, "the connection was ended by us")
+            self._failed(writer, "this node closed the connection")
         finally:
             writer.transport.abort()
             self._clients.pop(task, None)
@@ -219,7 +219,7 @@ class PullServer:
         secret, token = self._authorized(greeting, question)
         joins = token is not None and not question.leaver
         if joins and self._keyring is not None and self._keyring.rotating:
-            raise Refused("rotation", f"the cluster is getting a new key: let {AGAIN} finish, then take a new token")
+            raise Refused("rotation", f"the cluster is getting a new key: let {AGAIN} finish, then create a new token")
         if (rotation := wire.rotation_in(question, secret, greeting)) is not None:
             await _changed(self._rotate(rotation, token), limit)
         newcomer = wire.newcomer_in(question)
@@ -229,7 +229,7 @@ class PullServer:
             await _changed(self.dismiss(NodeId(question.leaver), token is not None), limit)
         file = await detached(self._file)
         if question.cluster and question.cluster != file.cluster:
-            raise Refused("other-cluster", "this node is of another cluster")
+            raise Refused("other-cluster", "this node belongs to another cluster")
         if joins and not self.tokens.spend(question.token_id):
             raise Refused("bad-token", "this token was used a moment ago")
         self.counts.answered += 1

@@ -36,9 +36,9 @@ def rivals() -> Iterator[Rival]:
     """Yield the other running programs that manage VMs. Raises ConfigError if their configuration cannot be read."""
     if vms := tuple(each.get("id", "?") for each in _pacemakers(VMS)):
         mend = "`crm_attribute --name maintenance-mode --update true`, then `systemctl disable --now pacemaker` on every node"
-        yield Rival("Pacemaker", vms, f"{mend}; the VMs go on running")
+        yield Rival("Pacemaker", vms, f"{mend}; the VMs keep running")
     if vms := tuple(re.findall(r"^vm:\s*(\S+)", _text(PROXMOX), re.MULTILINE)):
-        yield Rival("Proxmox's ha-manager", vms, "`ha-manager remove vm:ID` for each; the VMs go on running")
+        yield Rival("Proxmox's ha-manager", vms, "`ha-manager remove vm:ID` for each; the VMs keep running")
 
 
 def addresses() -> dict[str, str]:
@@ -53,7 +53,7 @@ def _pacemakers(agents: tuple[str, ...]) -> list[ElementTree.Element]:
         primitives = ElementTree.fromstring(text).iter("primitive") if text else ()
     except ElementTree.ParseError as error:
         raise ConfigError(
-            str(PACEMAKER), error.position[0], f"Pacemaker runs, and its configuration is no XML: {error}"
+            str(PACEMAKER), error.position[0], f"Pacemaker is running, but its configuration is not valid XML: {error}"
         ) from None
     return [each for each in primitives if each.get("type") in agents]
 

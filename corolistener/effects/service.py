@@ -198,7 +198,7 @@ class Service:
             code, last = TRY_LATER, f"no end within {KILL_S:.0f} s"
         left = await asyncio.to_thread(self._kill_marked)
         if left:
-            return Outcome(Result.FAILED, f"killed, and still there: process {', '.join(map(str, left))}")
+            return Outcome(Result.FAILED, f"still running after SIGKILL: process {', '.join(map(str, left))}")
         if code == 0:
             return Outcome(Result.DONE)
         # Older hooks do not support `kill`. The kill still counts as successful if `status` reports a stopped service.

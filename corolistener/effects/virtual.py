@@ -30,8 +30,8 @@ def weakness(identity: str) -> str:
     `identity` is the name of the watchdog, or '' if the node has no watchdog.
     """
     if any(word in identity.lower() for word in SOFTWARE):
-        return f"{identity} is a software watchdog: it stands still when the kernel hangs"
-    return "this node is a virtual machine: its clock and its watchdog stand still when it is suspended" if virtual() else ""
+        return f"{identity} is a software watchdog: it does not fire when the kernel hangs"
+    return "this node is a virtual machine: its clock and its watchdog stop when it is suspended" if virtual() else ""
 
 
 def identity(device: str) -> str:

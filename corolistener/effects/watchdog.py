@@ -141,7 +141,7 @@ class Watchdog:
         if not self._armed:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
         if self._feeding is not None and not self._feeding.done():
-            raise EffectError("FeedWatchdog", "the device has not answered the feed before this one")
+            raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
         self._feeding = self._thread.submit(self._device.feed)
         await asyncio.wrap_future(self._feeding)
 

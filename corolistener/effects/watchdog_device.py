@@ -100,7 +100,7 @@ class DeviceFile:
         """Check that the path is a device and not yet armed. Does not open the device, because opening arms and feeds it."""
         found = os.stat(self._path)
         if not stat.S_ISCHR(found.st_mode):
-            raise EffectError("take", f"{self._path} is no device")
+            raise EffectError("take", f"{self._path} is not a device")
         if _told(found.st_rdev, "state") == "active":
             whose = f"{REMEDIES[errno.EBUSY]}; or its program has died, and the machine will be reset"
             raise EffectError("take", f"{self._path} ticks already: {whose}")

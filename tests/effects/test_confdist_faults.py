@@ -225,7 +225,7 @@ def test_a_directory_that_stays_locked_is_a_refusal(tmp_path: Path, monkeypatch:
     versions = fresh(tmp_path)
     with files.opened(tmp_path, os.O_RDONLY) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        with pytest.raises(EffectError, match=f"{tmp_path}: another process is writing here"):
+        with pytest.raises(EffectError, match=f"{tmp_path}: another process is writing to this directory"):
             install(versions)
     install(versions)
 

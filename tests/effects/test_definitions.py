@@ -47,7 +47,7 @@ def test_only_root_reads_it(tmp_path: Path) -> None:
 
 def test_a_text_under_anothers_name_is_refused(tmp_path: Path) -> None:
     shelf = Definitions(tmp_path / "definitions")
-    with pytest.raises(EffectError, match="not what it was called"):
+    with pytest.raises(EffectError, match="not what it was declared to be"):
         keep(shelf, b"<domain/>", definition=checksum(b"other"))
     assert asyncio.run(shelf.recall()) == DefinitionsListed()
 

@@ -366,12 +366,12 @@ def test_whom_it_can_fence(stage: Stage) -> None:
 @pytest.mark.parametrize(
     ("agent", "node", "why"),
     [
-        (Agent("/x", (1, 2)), ME, "this is the node itself"),
+        (Agent("/x", (1, 2)), ME, "a node cannot fence itself"),
         (Agent("/x", (2,)), THREE, "no fence agent is configured for node 3"),
         (
             Agent("/x", (4,), (("plug", "{name}"),)),
             NodeId(4),
-            "/x: its options want the name of node 4, which has none in corosy",
+            "/x: its options need the name of node 4, which has none in corosy",
         ),
     ],
 )

@@ -76,7 +76,7 @@ def test_another_ledger_is_none(state: Path, tmp_path: Path) -> None:
     """The file and the counter come from different nodes, although inode and machine match."""
     write(tmp_path / "other" / "state", 9)
     (tmp_path / "state.mark").write_bytes((tmp_path / "other" / "state.mark").read_bytes())
-    assert "another ledger" in doubt(state)
+    assert "not the ledger" in doubt(state)
 
 
 def test_doubt_lasts_until_all_was_written(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

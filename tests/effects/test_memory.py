@@ -120,7 +120,7 @@ def test_a_change_is_refused_where_what_came_before_it_is_missing(tmp_path: Path
     other.close()
     file.close()
     (tmp_path / "other" / NAME).replace(tmp_path / NAME)
-    with pytest.raises(EffectError, match=r"has version 0\.0\.0, not 24\.1\.5: all must be written"):
+    with pytest.raises(EffectError, match=r"has version 0\.0\.0, not 24\.1\.5: the whole ledger must be rewritten"):
         file.write(record(at(6), Rows(calm=True)))
     file.write(record(at(6), FULL, whole=True))
     file.close()
@@ -349,7 +349,7 @@ def test_another_programs_database_is_put_aside(tmp_path: Path) -> None:
     db.close()
     file = LedgerFile(tmp_path)
     assert file.recall() == NOTHING
-    assert file.aside[0][1].startswith("it is another program's")
+    assert file.aside[0][1].startswith("it belongs to another program")
     file.close()
 
 
@@ -396,7 +396,7 @@ def test_a_file_taken_away_while_in_use_is_not_written_to_in_silence(tmp_path: P
     file.recall()
     file.write(record(at(1), FULL))
     (tmp_path / f"{NAME}{lost}").unlink()
-    with pytest.raises(EffectError, match=r"was moved or removed|all must be written|disk I/O|malformed"):
+    with pytest.raises(EffectError, match=r"was moved or removed|the whole ledger must be rewritten|disk I/O|malformed"):
         file.write(record(at(2), Rows(calm=True)))
     file.write(record(at(3), FULL, whole=True))
     file.close()

@@ -91,7 +91,7 @@ def test_of_two_contents_that_of_most_nodes_is_taken(asking: Asking) -> None:
             await asking.node(node, text(6))
         result = await asking.pull()
         assert result.chosen == config_id(text(6))
-        assert result.warnings == ("version 6 has 2 contents in the cluster: that of node 3 is taken",)
+        assert result.warnings == ("version 6 has 2 variants in the cluster: using the file of node 3",)
 
     asking.run(scene)
 
@@ -231,7 +231,7 @@ REFUSAL = wire.frame(wire.Refusal("x", "go\naway \x1b[31m"))
         (saying(wire.frame(wire.greeting()), REFUSAL), "refused: go?away ?[31m"),
         (endless, "not a frame of config pull"),
         (liar, "the answer was not made with our key"),
-        (with_key(wire.File(2, b"VMmanager", 99, text(7))), "the file is not the one that the answer says"),
+        (with_key(wire.File(2, b"VMmanager", 99, text(7))), "the received file does not match the id in the answer"),
         (with_key(wire.File(2, b"other", 7, text(7, name="other"))), "a node of another cluster, 'other'"),
         (with_key(wire.File(2, b"VMmanager", 7, b"totem {\n")), "the file of 127.0.0.2:1: this section is never closed"),
     ],

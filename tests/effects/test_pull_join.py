@@ -53,7 +53,7 @@ def test_another_cluster_s_file_is_not_taken(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
         await asking.node(2, text(6, name="other"))
         result = await asking.pull(source=address(2))
-        assert result.failures == ((address(2), "refused: this node is of another cluster"),)
+        assert result.failures == ((address(2), "refused: this node belongs to another cluster"),)
         assert (await asking.pull(source=address(2), force=True)).result is Pulled.INSTALLED
 
     asking.run(scene)

@@ -62,8 +62,8 @@ def test_the_first_key_there_is_is_used_and_all_are_known(tmp_path: Path) -> Non
     [
         (lambda path: written(path, b"k" * 32, 0o640), r"others may read or write this key \(mode 0640\)"),
         (lambda path: written(path, b"k" * 32, 0o604), r"others may read or write this key \(mode 0604\)"),
-        (lambda path: written(path, b"k" * 15), "15 bytes are no key"),
-        (lambda path: written(path, b""), "0 bytes are no key"),
+        (lambda path: written(path, b"k" * 15), "15 bytes are too few for a key"),
+        (lambda path: written(path, b""), "0 bytes are too few for a key"),
         (lambda path: written(path, b"k" * 4097), "longer than 4096 bytes"),
         (lambda path: path.mkdir(), "not a regular file"),
         (lambda path: os.mkfifo(path, 0o600), "not a regular file"),

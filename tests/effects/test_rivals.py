@@ -46,7 +46,7 @@ def test_pacemaker_with_vms(files: Path, pacemaker: None) -> None:
     (files / "cib.xml").write_text(CIB.replace("VirtualDomain", "apache"))
     assert list(rivals.rivals()) == []
     (files / "cib.xml").write_text("<cib>")
-    with pytest.raises(ConfigError, match="is no XML"):
+    with pytest.raises(ConfigError, match="is not valid XML"):
         list(rivals.rivals())
 
 

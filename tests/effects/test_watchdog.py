@@ -191,7 +191,7 @@ def test_a_device_that_hangs_delays_neither_the_loop_nor_the_next_feed() -> None
     ("path", "why"),
     [
         ("missing", "No such file or directory: load the driver"),
-        ("plain", "is no device"),
+        ("plain", "is not a device"),
         ("/dev/null", "it does not behave as a watchdog"),
         ("plain/watchdog", "Not a directory"),
     ],

@@ -28,7 +28,7 @@ from corolistener.errors import EffectError
 ASK_MS = 10_000
 REMEDIES = {
     errno.EPERM: "the daemon needs CAP_NET_ADMIN and CAP_NET_RAW",
-    errno.ENODEV: "the device has just gone",
+    errno.ENODEV: "the device has just disappeared",
     errno.EACCES: "is IPv6 switched off on the device (disable_ipv6)?",
 }
 
@@ -120,7 +120,7 @@ class Addresses:
     def _announce(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)
         if not self._links.prefixes(link, ip):
-            raise EffectError("AnnounceAddress", f"{ip} is not on {link.name}: it would lead its users astray")
+            raise EffectError("AnnounceAddress", f"{ip} is not on {link.name}: announcing it would misdirect traffic")
         if silent := self._announcer.begin(ip):
             raise EffectError("AnnounceAddress", f"{ip} on {link.name}: {silent}")
         return Outcome(Result.DONE)

@@ -102,7 +102,7 @@ def from_sqlite(event: dict[str, Any]) -> dict[str, Any]:
 def check(version: str, place: str) -> None:
     """Raise ConfigError if a newer corolistener has written the store. `version` is the store's schema version."""
     if version > HEAD:
-        why = f"a newer corolistener has written this store (schema {version}, this one knows {HEAD}): use that one"
+        why = f"a newer corolistener has written this store (schema {version}, this one knows {HEAD}): upgrade corolistener"
         raise ConfigError(place, 0, why)
 
 

@@ -98,7 +98,7 @@ class Recorder:
         self._waiting.put(None)  # wakes the thread
         self._writer.join(limit_s)
         if (left := len(self._taken) + self._waiting.qsize() - 1) > 0:  # minus 1 for the None that wakes the thread
-            self._say("events-lost", events=left, why="the daemon ends; after a restart, the next one may still store them")
+            self._say("events-lost", events=left, why="the daemon is exiting; they may still be stored after a restart")
         self._arrived.set()
         if self._mover.ident is not None:
             self._mover.join(max(0.0, end - time.monotonic()))

@@ -74,7 +74,7 @@ def answer(place: str, question: bytes) -> bytes:
     try:
         sent = look_up(place, _question.decode(question))
     except (msgspec.DecodeError, ValueError) as error:
-        raise PeerError(0, f"not a question for events: {error}") from None
+        raise PeerError(0, f"invalid event query: {error}") from None
     for each in sent.events:  # MessagePack cannot carry bytes that are not UTF-8
         each["fields"] = {name: storable(value) for name, value in each["fields"].items()}
     while len(packed := zlib.compress(msgspec.msgpack.encode(sent))) > EVENTS_MOST:

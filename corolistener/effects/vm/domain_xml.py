@@ -173,7 +173,7 @@ def policy_of(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
     def number(text: str, what: str) -> int:
         if re.fullmatch(r"-?[0-9]{1,9}", text.strip()):
             return int(text)
-        mistakes.append(f"{what} {text!r} is no number")
+        mistakes.append(f"{what} {text!r} is not a number")
         return 0
 
     def group(tag: str) -> frozenset[str]:

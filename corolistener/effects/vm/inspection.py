@@ -99,7 +99,7 @@ def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
             after = find(connection, name)
             if after is not None and (max(after.ID(), -1), after.UUIDString()) == (sight.id, sight.uuid):
                 return sight
-        raise Fault(f"{name} never stands still")
+        raise Fault(f"{name} kept changing while its state was being read")
 
 
 def survey(lines: Lines, rules: Rules) -> dict[VmName, Sight]:

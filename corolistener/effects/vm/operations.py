@@ -208,7 +208,7 @@ def mark(call: Call, action: MarkVm) -> Outcome:
     """Label the instance with a generation and the reason of its pause. Generation 0 without a reason removes the label."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
-            raise EffectError("MarkVm", "there is no copy of it here")
+            raise EffectError("MarkVm", "the VM has no instance on this node")
         _mark(domain, action.generation, action.suspended)
     return DONE
 
@@ -217,14 +217,14 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
     """Resume the VM. Fails during an incoming migration, because the VM resumes by itself when the migration completes."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
-            raise EffectError("ResumeVm", "there is no copy of it here")
+            raise EffectError("ResumeVm", "the VM has no instance on this node")
         state, reason = domain.state()
         if state != libvirt.VIR_DOMAIN_PAUSED:
             if state == libvirt.VIR_DOMAIN_CRASHED:
                 raise EffectError("ResumeVm", "its system has crashed")
             return Outcome(Result.DONE, facts=(("running", "yes"),))
         if _incoming(domain, reason):
-            raise EffectError("ResumeVm", "it is just arriving from another node")
+            raise EffectError("ResumeVm", "the VM is still arriving from another node")
         if reason in GOING and not _starts(reason) and working(domain):
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
@@ -269,7 +269,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
                 domain.pMWakeup(0)
             domain.suspend()
             _unlabel(domain, "user")
-        raise EffectError("SuspendVm", "it is paused, but may go on by itself: something else is being done to it")
+        raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
 
 
 def _unlabel(domain: Domain, by: str) -> None:
@@ -343,7 +343,7 @@ def _undefine(domain: Domain) -> str:
         except libvirt.libvirtError as error:
             if code(error) not in (libvirt.VIR_ERR_INVALID_ARG, libvirt.VIR_ERR_ARGUMENT_UNSUPPORTED):
                 return words(error)
-    return "libvirt knows none of our flags"
+    return "libvirt supports none of the required undefine flags"
 
 
 def shut_down(call: Call, action: ShutDownVm) -> Outcome:
@@ -363,7 +363,7 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     """Migrate the VM live. Returns when it runs on the other node. Its definition moves with it."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
-            raise EffectError("MigrateVm", "there is no copy of it here")
+            raise EffectError("MigrateVm", "the VM has no instance on this node")
         call.step("MigrateVm")
         # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
         _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)

@@ -62,7 +62,7 @@ def target(migrate_uri: str, kind: str, address: str, tls: bool = False) -> Targ
     `migrate_uri` is empty and has no default."""
     template = migrate_uri or MIGRATE_URIS.get(kind, "")
     if not template:
-        raise ValueError(f"a {kind} hypervisor does not migrate by itself: set migrate_uri")
+        raise ValueError(f"a {kind} hypervisor has no default migration URI: set migrate_uri")
     bracketed = f"[{address}]" if ":" in address else address
     parts = urlsplit(template.replace("{address}", bracketed))
     words = parse_qsl(parts.query, keep_blank_values=True)

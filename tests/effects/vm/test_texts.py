@@ -101,7 +101,7 @@ def test_what_is_not_wished_stays(old: Policy, new: Policy) -> None:
 
 def test_mistakes_in_wishes_are_told() -> None:
     found = content(frame(metadata=VM.format("priority='high' manage='maybe'", "<v:node>x</v:node><v:node>3</v:node>")))
-    told = {"manage 'maybe' is neither yes nor no", "priority 'high' is no number", "node 'x' is no number"}
+    told = {"manage 'maybe' is neither yes nor no", "priority 'high' is not a number", "node 'x' is not a number"}
     assert set(found.mistakes) == told
     assert (found.policy.priority, found.policy.managed, found.policy.nodes) == (0, None, {3})
 
