@@ -55,8 +55,8 @@ def kept(world: "World", nodes: Collection[NodeId]) -> bool:
 
 
 def irreplaceable(world: "World", nodes: Collection[NodeId]) -> bool:
-    """Return whether `nodes` have a majority of the votes of all nodes that ever had the ledger. If so, the rest of the cluster
-    cannot continue without `nodes`."""
+    """Return whether `nodes` have a majority of the votes of all nodes that are recorded in any ledger. If so, the rest of the
+    cluster cannot continue without `nodes`."""
     known = {node for machine in world.machines.values() for node in machine.memory.ledger.known}
     return 2 * votes(world, known & set(nodes)) > votes(world, known)
 
@@ -90,8 +90,10 @@ def most(options: QuorumOptions, nodes: tuple[NodeId, ...], device: bool, every:
 
 
 def in_most(world: "World", node: NodeId, every: frozenset[NodeId]) -> bool:
-    """Return whether this node is in an unbroken ring with more than half of all votes. `every`: all voters. The nodes in this
-    node's ledger are always counted as voters."""
+    """Return whether this node is in an intact ring that has more than half of all votes.
+
+    The total counts the voting nodes in `every`, and always the nodes that are recorded in this node's ledger.
+    """
     corosync = world.totem.nodes.get(node)
     if corosync is None or not world.totem.lives(corosync.ring):
         return False
@@ -117,7 +119,8 @@ def _in_most(
 def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
     """Return a member with room for this lost VM and for the VMs that must run on the same node; None if no member has room.
 
-    A VM whose ledger row is `on` uses capacity on each node in the row's `holders`. Other lost VMs use no capacity.
+    A VM that should be running (`on` in its ledger row) uses capacity on each node that may have an instance of it (`holders`).
+    Other lost VMs use no capacity.
     """
     rows = [each for each in ledger.placements.values() if each.on]
     unit = _unit(row, [each for each in rows if _lost(each, members)])

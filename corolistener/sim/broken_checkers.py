@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 SETTLED_MS = 3000
-"""The time in ms that a node gets to confirm that all its VMs are suspended. The watchdog timeout is longer than this time."""
+"""The time limit in ms for a node to confirm that all its VMs are suspended. It is shorter than the watchdog timeout."""
 
 
 class BrokenChecker:

@@ -97,7 +97,7 @@ def _connected(node: NodeId, world: "World") -> NodeId | None:
 
 
 def _unmeasured(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The hypervisor does not report the node's capacity."""
+    """Stop the hypervisor from reporting the node's capacity."""
     if world.estate is None:
         return None
     world.estate.unmeasured.add(node)
@@ -186,7 +186,7 @@ def _all_cut(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _not_installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """Simulate a node on which the daemon is not installed yet: end the daemon and disarm the watchdog."""
+    """Simulate a node on which the daemon is not installed yet: terminate the daemon and disarm the watchdog."""
     world.daemon_ends(node, None)
     if world.estate is not None:
         world.estate.nodes[node].watchdog.disarm()

@@ -31,7 +31,7 @@ COMING_BACK_MS = 7000
 to stop the service."""
 
 JUMP_MOST = 2000
-"""The largest allowed increase of config_version in one step. No run needs more, even after a node was away."""
+"""The largest allowed increase of config_version in one step. No run needs more, even after a node was offline."""
 
 
 class Violated(AssertionError):
@@ -50,9 +50,11 @@ class Checker:
         self.away: dict[NodeId, int] = {}
         self.back: dict[NodeId, int] = {}
         self.digests: dict[NodeId, tuple[object, dict[str, Any]]] = {}
-        """Cached digest of each node's replicated state. The cache key is the node's core and that core's counter `turns`."""
+        """Cached digest of each node's replicated state. An entry is valid until the node's core is replaced or the core's
+        counter `turns` changes."""
         self.agreeing: dict[NodeId, tuple[NodeId, object, object]] = {}
-        """Cache of comparisons: the peer with which each node last agreed, and the keys of both digests at that time."""
+        """Avoids repeated state comparisons: for each node, the last peer whose state digest matched, and the cache keys of
+        both digests at that time."""
         self.leases = LeaseChecker(world)
         self.claims = ClaimChecker(world)
         self.restarts = RestartChecker(world)
@@ -64,7 +66,7 @@ class Checker:
         self.vms = vm_checkers.VmChecker(world, world.estate) if world.estate is not None else None
 
     def look(self) -> None:
-        """Raises Violated for the first violation."""
+        """Run all checks. Raises Violated for the first violation."""
         self._keep_account()
         self._nothing_broken()
         able = {node: self.world.daemons[node].pump.core.state for node in self._able()}
@@ -128,10 +130,10 @@ class Checker:
                 acting[s.group.ring] = node
 
     def _facts_as_believed(self, able: dict[NodeId, State]) -> None:
-        """Check that the core's state of the address and the service matches the machine.
+        """Check that the core's record of the cloud IP and the service matches their real state on the machine.
 
         A duty is skipped while its action is in flight. A duty inherited from a former process is skipped until the daemon has
-        checked it again, because actions of that process may have ended in the meantime.
+        checked it again, because actions of that process may have completed in the meantime.
         """
         for node, s in able.items():
             machine, duties = self.world.machines[node], s.duties
@@ -159,7 +161,7 @@ class Checker:
             holders[s.group.ring] = node
 
     def begins(self, machine: Machine, action: TicketedAction) -> None:
-        """Check an action when it begins, using only the facts that are known at this time."""
+        """Check an action when the daemon issues it: a service start must be safe, and a priority swap must be justified."""
         starts = self.services.before(machine.id) if isinstance(action, StartService) else None
         if (why := starts or self.services.swaps(machine.id, action)) is not None:
             raise Violated(why)
@@ -180,7 +182,7 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before}: the versions between are lost for ever")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
-        """Check that nodes that have received the same messages have the same replicated state, which only messages change."""
+        """Check that nodes that have received the same messages have the same replicated state. Only messages may change it."""
         seen: dict[object, NodeId] = {}
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:

@@ -1,4 +1,4 @@
-"""Builds the corosync.conf of a scenario's cluster, and worlds that use it."""
+"""Builds the corosync.conf for a scenario, and the simulated cluster that uses it."""
 
 from collections.abc import Collection, Sequence
 

@@ -1,4 +1,4 @@
-"""corosync.conf on a virtual disk. The actions of the lane `config` run the real code of confchange/apply."""
+"""corosync.conf on a virtual disk. Changes to the file (the `config` lane) use the production code in confchange/apply."""
 
 import hashlib
 from dataclasses import dataclass, field
@@ -89,7 +89,7 @@ class Disk:
 
 
 def carry_out(disk: Disk, me: NodeId, action: apply.ConfigAction) -> Outcome:
-    """Carry out an action of the lane `config` now, without a delay."""
+    """Execute an action on corosync.conf (the `config` lane) immediately."""
     if disk.refused and isinstance(action, InstallConfig):
         return Outcome(Result.REFUSED, "corosync would not start with this file here: no such key")
     try:

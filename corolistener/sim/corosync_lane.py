@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 
 def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
-    """Carry out the action now, without a delay."""
+    """Execute the action immediately."""
     match action:
         case KillNode():
             world.kill(node, action.node)
         case StopCorosync():
-            if not _matters(world):  # the surveys have ended, but the daemon needs them to start its corosync again
+            if not _matters(world):  # restart link polling: the daemon needs the link status to start corosync again
                 world.heap.after(SURVEY_MS, lambda: _survey(world))
             world.machines[node].out = True
             world.stop_corosync(node)

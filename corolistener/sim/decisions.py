@@ -1,9 +1,9 @@
-"""Writes all decisions of the cores in a run as text that a refactoring does not change.
+"""Serializes all decisions that the cores make in a run, in a text format that is stable across refactorings.
 
 `scripts/decisions` hashes this text. The hash must stay the same when classes, fields or modules are renamed, and when fields
 move into a class of their own. Therefore:
 - An action is written as its name, followed by its field values without the field names.
-- Messages, changes and orders are identified by their type number in the wire format, which never changes.
+- Messages, changes and requests are identified by their type number in the wire format, which never changes.
 - A table of renames translates action names and enum values back to their former spelling.
 - Tickets are omitted, because they only identify requests.
 """
@@ -50,7 +50,7 @@ def _places(kind: type) -> tuple[str, ...]:
 
 
 def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:
-    """Yield the plain values in `value`, in order. A class appears in the output only if it has a wire number."""
+    """Yield the plain values in `value`, in order. A class appears in the output only if it has a wire type number."""
     kind = type(value)
     if isinstance(value, Enum):
         yield renames.get(str(value.value), str(value.value))
@@ -73,7 +73,7 @@ def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:
 
 
 def text(action: Action, renames: Mapping[str, str]) -> str:
-    """One action as text."""
+    """Return the text representation of an action."""
     name = type(action).__name__
     return " ".join((renames.get(name, name), *values(action, renames)))
 

@@ -1,4 +1,4 @@
-"""Checks that the daemon attributes the end of a VM instance to one cause, regardless of event order (safety.md, rule 14)."""
+"""Checks that the daemon identifies the same cause for a VM's termination in any order of events (safety.md, rule 14)."""
 
 from typing import TYPE_CHECKING
 

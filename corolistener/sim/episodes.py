@@ -48,7 +48,7 @@ def _comes_and_goes(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Ent
 
 
 def _again_and_again(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """The VMs of one node crash again and again after each start, or cannot be started there."""
+    """Generate faults that make the VMs of one node crash repeatedly, or fail to start on that node."""
     node = f"n{dice.choice(nodes)}"
     if dice.random() < 0.5:
         operation = dice.choice(("start", "start", "resume"))
@@ -59,7 +59,7 @@ def _again_and_again(dice: Random, nodes: list[NodeId], now: int) -> Iterator[En
 
 
 def _on_the_way(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """VMs are migrated, and meanwhile faults hit the source, the target or both."""
+    """Generate VM migrations, and faults that hit the source, the target or both during the migrations."""
     yield _hit(dice, nodes, now, "operator-fills", f"n{dice.choice(nodes)}")
     for _ in range(dice.randint(1, 3)):
         side = dice.choice(SIDES)
@@ -80,7 +80,7 @@ def _cannot_put_in_order(dice: Random, nodes: list[NodeId], now: int) -> Iterato
 
 
 def _restarts(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
-    """An upgrade: all daemons are restarted one after the other, or the master's daemon several times."""
+    """Generate an upgrade: either a rolling restart of all daemons, or several restarts of the master's daemon."""
     for node in dice.sample(nodes, len(nodes)):
         target = f"n{node}" if dice.random() < 0.5 else f"{MASTER}|n{node}"
         yield _hit(dice, nodes, now, "daemon-restarted", target)

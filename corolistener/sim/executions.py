@@ -67,5 +67,5 @@ class Executions:
         return False
 
     def on(self, node: NodeId) -> list[Interval]:
-        """Return the intervals of the VMs that execute on this node now, sorted by name."""
+        """Return the current intervals of the VMs that are running on this node, sorted by VM name."""
         return [self.now[name][node] for name in sorted(self.at.get(node, ()))]

@@ -59,7 +59,7 @@ class Entry:
 
 
 def entry(line: str) -> Entry:
-    """Read one fault: the inverse of str(Entry). Raises ValueError with the reason."""
+    """Parse one scheduled fault; the inverse of str(Entry). Raises ValueError if the text is invalid."""
     found = LINE.fullmatch(line)
     if found is None:
         raise ValueError("a fault reads: at 1500ms [when CONDITION] FAULT NODE [WORD ...] [for 3000ms]")
@@ -74,7 +74,7 @@ def entry(line: str) -> Entry:
 
 
 def inject(world: World, fault: Entry) -> None:
-    """Schedule the fault in the world."""
+    """Schedule the fault in the simulated cluster."""
 
     def strike(named: NodeId | None) -> None:
         node = _target(world, fault.target, named)
@@ -182,7 +182,7 @@ def _device(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _address(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Another program removes the cloud IP if the node has it, and adds it otherwise."""
+    """Simulate another program that removes the cloud IP if the node has it, and adds it otherwise."""
     machine = world.machines[node]
     if not machine.powered:
         return
@@ -292,7 +292,7 @@ def _deaf_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _cut_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Choose the other nodes that are cut off together with the target. At least half of all cuts isolate one node."""
+    """Choose the other nodes that are cut off together with the target. At least half of the time, the target is alone."""
     return tuple(f"n{node}" for node in sorted(dice.sample(nodes, dice.choice((0, dice.randint(0, len(nodes) - 1))))))
 
 

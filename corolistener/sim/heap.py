@@ -25,7 +25,7 @@ class Heap:
         self.at(self.now + delay, call)
 
     def run(self, until: int) -> None:
-        """Let time pass up to and including `until`."""
+        """Advance the simulated time, and run all callbacks that are due up to and including `until`."""
         while self._calls and self._calls[0][0] <= until:
             self.now, _, call = heapq.heappop(self._calls)
             call()

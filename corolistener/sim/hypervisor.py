@@ -58,17 +58,17 @@ class Hypervisor:
         self.able_at = 0  # when the hypervisor last became usable, after a connect or a fault
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
-        """VMs that ended after a daemon connected but before it received the first instance list. Their events are delivered
-        after that list. The value is True if the user ended the VM."""
+        """VMs that terminated after a daemon connected but before it received the first instance list. Their events are
+        delivered after that list. The value is True if the user stopped the VM."""
         self.full = False
         """True if the storage is full, so that an I/O error pauses every running VM at once."""
         self.stumbles: list[tuple[int, VmName]] = []
         """The I/O errors that followed a resume: (time, VM)."""
 
-    # The listener
+    # Event delivery to the daemon
 
     def connect(self, listener: Tell) -> None:
-        """Connect a daemon: after a short delay it receives a full list, and from then on every change."""
+        """Connect a daemon: after a short delay it receives the full list of instances, and then an event for every change."""
         self.listener = None
         life = self.life = self.life + 1
         self.life_at = self.heap.now
@@ -126,7 +126,7 @@ class Hypervisor:
         self._tell(lambda: changed if self.turns.get(name, 0) == turn else None)
 
     def _ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
-        """Report that an instance has ended. Sometimes the end is reported first without its cause, which follows later."""
+        """Report that an instance has terminated. Sometimes the first event lacks the cause, and a later event supplies it."""
         if self.listener is None:
             self.unheard[name] = by_user
             return
@@ -158,7 +158,7 @@ class Hypervisor:
         return instance.observed(instance.vm.name in self.hidden)
 
     def define(self, name: VmName, uuid: str) -> None:
-        """Add the definition of a VM, or remove it (uuid '')."""
+        """Define a VM, or undefine it if `uuid` is empty."""
         if self.defined.get(name, "") != uuid:
             self.defined.update({name: uuid}) if uuid else self.defined.pop(name)
             self._tell(lambda: DefinitionSeen(name, uuid))
@@ -171,7 +171,7 @@ class Hypervisor:
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
-            self.instances[action.name].ending = True  # mark it first: the daemon may die before the shutdown request
+            self.instances[action.name].ending = True  # set early: the daemon may die before the shutdown job runs
         jobs = self.jobs.setdefault(name_of(action), deque())
         busy = jobs and (jobs[0].begun or jobs[0].arrives)
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
@@ -214,7 +214,7 @@ class Hypervisor:
         self.heap.after(takes, lambda: self._end(name, job))
 
     def _make(self, name: VmName, job: Job) -> None:
-        """Make a starting instance visible before it has its generation label. The daemon rereads the state after the start."""
+        """Create the instance of a starting VM, still without its generation label. The daemon rereads it after the start."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
@@ -238,13 +238,13 @@ class Hypervisor:
         job.answer(outcome)
 
     def go_on(self) -> None:
-        """Begin the waiting jobs after a fault or a freeze of the machine has ended."""
+        """Start the queued jobs after a fault has been cleared or the machine has been unfrozen."""
         self.able_at = self.heap.now
         for name in sorted(self.jobs):
             self._advance(name)
 
     def carry_out(self, action: VmAction) -> Outcome:
-        """Do the action now, without a delay."""
+        """Execute the action immediately."""
         if f"{kind_of(action)}-fails" in self.faults:
             return Outcome(Result.FAILED, "internal error")
         name = name_of(action)
@@ -316,11 +316,11 @@ class Hypervisor:
             self._halt(instance, Pause.CALL)
 
     def _guest_ends(self, name: VmName, instance: Instance) -> None:
-        """Complete a guest's shutdown by ending its instance. Do nothing if the instance is no longer running."""
+        """Complete a guest's shutdown by removing its instance. Do nothing if the instance is no longer running."""
         if self.instances.get(name) is instance and instance.running and not self.frozen:
             self.end_by_hand(name)
 
-    # Migration: the target receives the memory; then the source halts, the target runs, and the source is removed
+    # Migration: the memory is copied; then the source instance pauses, the target instance runs, and the source one is removed
 
     def _arrive(self, action: MigrateVm) -> bool:
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
@@ -395,10 +395,10 @@ class Hypervisor:
         instance.running, instance.pause, instance.since = False, pause, self.heap.now
         self.executions.end(image_of(instance.vm), self.node, self.heap.now)
 
-    # Actions of users, and events without a request
+    # User actions and spontaneous events
 
     def start_by_hand(self, vm: Vm, rogue: bool) -> None:
-        """A user starts a VM here. If an instance is suspended, it is resumed."""
+        """Simulate a manual start of a VM on this node. A suspended instance is resumed."""
         instance = self.instances.setdefault(vm.name, Instance(vm))
         if not instance.arriving:
             self.define(vm.name, vm.uuid)
@@ -422,7 +422,7 @@ class Hypervisor:
         self.heap.after(times.STARTS_MS, over)
 
     def suspend_by_hand(self, name: VmName, pause: Pause = Pause.CALL) -> Instance | None:
-        """Pause a VM for the reason `pause`, by default a user's request. Returns the instance, or None if it did not run."""
+        """Pause a VM for the reason `pause` (default: user request). Returns the instance, or None if it was not running."""
         instance = self.instances.get(name)
         if instance is None or not instance.running:
             return None
@@ -431,7 +431,7 @@ class Hypervisor:
         return instance
 
     def stumble(self, instance: Instance, resumed: bool = False) -> None:
-        """The VM writes to a full storage and is paused."""
+        """Pause the VM with an I/O error, as a write to full storage does."""
         if self.full and instance.running and self.instances.get(instance.vm.name) is instance and not self.frozen:
             self._halt(instance, Pause.IO_ERROR)
             if resumed:
@@ -455,7 +455,7 @@ class Hypervisor:
         self.heap.after(lasts, over)
 
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
-        """End a VM by a user's action, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
+        """Terminate a VM: a user's action, or a crash if `by_user` is False. `late_ms` delays the report of the cause."""
         instance = self.instances.pop(name, None)
         if instance is not None:
             self._halt(instance)
@@ -464,7 +464,7 @@ class Hypervisor:
     # Start and stop of the hypervisor
 
     def stop(self) -> None:
-        """libvirtd dies. A running job may or may not finish, and its caller receives an error. VMs continue."""
+        """Simulate a libvirtd crash. VMs keep running. A running job may or may not finish, and its caller gets an error."""
         if not self.answers:
             return
         self.answers, self.life_at = False, self.heap.now
@@ -481,7 +481,7 @@ class Hypervisor:
                 self.heap.after(1, lambda job=job: job.answer(Outcome(Result.FAILED, "connection reset")))  # type: ignore[misc]
 
     def start(self, listener: Tell | None) -> None:
-        """libvirtd runs again."""
+        """Start libvirtd again."""
         if not self.answers:
             self.answers = True
             if listener is not None:

@@ -1,4 +1,4 @@
-"""How a virtual hypervisor distinguishes VMs."""
+"""Name and UUID conflicts between VMs in a simulated hypervisor."""
 
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,7 @@ def barred(hypervisor: "Hypervisor", vm: Vm) -> str:
 
 
 def put_right(hypervisor: "Hypervisor") -> set[str]:
-    """End all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs."""
+    """Clear all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs."""
     ended = set()
     hypervisor.hidden.clear()
     for instance in list(hypervisor.instances.values()):

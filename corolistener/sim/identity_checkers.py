@@ -1,4 +1,4 @@
-"""Checks that VMs are identified by UUID. Finds forbidden actions on instances, and instances that may be unmanaged.
+"""Checks that VMs are identified by UUID. Detects actions on the wrong instance, and recognizes unmanaged instances.
 
 The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """

@@ -44,7 +44,7 @@ def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The user marks the running VM as unmanaged in its metadata, and later removes the mark."""
+    """Simulate a user who marks the running VM as unmanaged in its metadata, and later removes the mark."""
     if world.estate is None:
         return None
     name = _named(world, node, words[0])
@@ -62,7 +62,7 @@ def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """A user creates and starts another VM of the same name on this node."""
+    """Simulate a user who creates and starts a different VM with the same name on this node."""
     estate, name = world.estate, _named(world, node, words[0])
     if estate is None or name not in estate.users.vms or not _able(estate, world, node):
         return None
@@ -81,7 +81,7 @@ def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def end_twin(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
-    """The user shuts down and undefines the twin: a second VM with the same name."""
+    """Shut down and undefine the second VM with the same name, as its user would."""
     if (instance := hypervisor.instances.get(name)) is not None and instance.vm.uuid == uuid:
         hypervisor.end_by_hand(name)
     if hypervisor.defined.get(name) == uuid:
@@ -89,7 +89,7 @@ def end_twin(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
 
 
 def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """The user shuts the VM down where it runs, renames it and starts it there again."""
+    """Simulate a user who shuts the VM down, renames it, and starts it again on the same node."""
     estate, name = world.estate, _named(world, node, words[0])
     runs = sorted(estate.executions.now.get(name, {})) if estate is not None else []
     if estate is None or name not in estate.users.vms or len(runs) != 1 or not _able(estate, world, runs[0]):
@@ -114,7 +114,7 @@ def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """The user undefines the VM on all nodes while it runs."""
+    """Simulate a user who undefines the running VM on all nodes."""
     name = _named(world, node, words[0])
     if world.estate is not None:
         for at in world.estate.nodes.values():
@@ -122,7 +122,7 @@ def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """The user makes the VM's definition exceed the size limit of the definition store, and later reverts that change."""
+    """Enlarge the VM's definition beyond the size limit of the definition store, and later revert that change."""
     estate, name = world.estate, _named(world, node, words[0])
     if estate is None or name not in estate.users.vms:
         return None

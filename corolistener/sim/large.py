@@ -29,7 +29,7 @@ def many(vms: int, nodes: Sequence[NodeId]) -> tuple[Placed, ...]:
 
 
 def started(vms: int, behind: int = 1) -> World:
-    """Start three nodes with a ledger of this many VMs. The last node's disk lacks `behind` rows."""
+    """Start three nodes with a ledger of `vms` VMs. The last node's replica is missing `behind` rows."""
     made = world((50, 20, 10), seed=1)
     rows = many(vms, tuple(made.machines))
     for node, machine in made.machines.items():
@@ -42,13 +42,13 @@ def started(vms: int, behind: int = 1) -> World:
 
 
 def opened(made: World) -> bool:
-    """Return whether every daemon has the same ledger, open and committed."""
+    """Return whether all daemons have opened and committed the same ledger."""
     replicas = [daemon.pump.core.state.replica for daemon in made.daemons.values()]
     return len({each.version for each in replicas}) == 1 and all(each.open and each.committed >= 0 for each in replicas)
 
 
 def opens_within(made: World) -> int | None:
-    """Return after how many virtual ms the ledger is open everywhere; None if it does not open."""
+    """Return the simulated time in ms until all nodes have opened the ledger, or None on timeout."""
     while made.heap.now < WITHIN_MS:
         made.pass_time(100)
         if opened(made):

@@ -27,7 +27,7 @@ class LeaseChecker:
         self.without: dict[NodeId, tuple[int, int]] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, or None. `able` has the states of the nodes whose daemons have processed all events."""
+        """Return the first violation, or None. `able` holds the states of the nodes whose daemons have processed all events."""
         self._account(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
@@ -57,8 +57,8 @@ class LeaseChecker:
                 self.without.pop(node, None)
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
-        """Return the lease duration of `node` according to the newest ledger in `there`. If that ledger does not list the node,
-        return the duration from the common settings."""
+        """Return the lease duration of `node` according to the newest ledger of the nodes in `there`. If that ledger does not
+        list the node, return the duration from the common settings."""
         newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)
         known = newest.ledger.known.get(node) if newest is not None else None
         return known.lease_ms if known is not None else self.world.options.timing.lease_ms

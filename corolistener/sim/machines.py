@@ -50,35 +50,36 @@ class Machine:
     boot: int = 0
     powered: bool = False
     booting: bool = False
-    """The machine has power, and its daemon has not been started yet."""
+    """True if the machine is powered on but its daemon has not started yet."""
     suspended: int = 0
-    """The number of suspensions of this machine that are going on, or that ended less than a lease and a watchdog timeout ago.
-    The machine's clock stood still, so checkers accept that its lease and its watchdog expire late."""
+    """Counts the suspensions of this machine that are in progress or ended recently (within one lease plus one watchdog
+    timeout). A suspension pauses the machine's clock, so the checkers allow its lease and its watchdog to expire late."""
     went_back: int | None = None
-    """The number of writes at the time when the ledger file was replaced by an older one."""
+    """The ledger's write count at the time when its file was replaced with an older copy."""
     address: bool = False
     locks: set[Lock] = field(default_factory=set)
     service: bool = False
     postgresql: bool = False
-    """The service has a PostgreSQL server on this node."""
+    """True if this node has a PostgreSQL server for the service."""
     primary: bool = False
     """True if the PostgreSQL server on this node accepts writes."""
     device: bool = True
     hook: bool = True
-    """The program that starts and stops the service exists."""
+    """True if the hook that starts and stops the service is installed."""
     read_only: bool = False
     reload_refused: bool = False
     frozen: bool = False
-    """The whole machine is frozen: nothing executes."""
+    """True if the whole machine is frozen, so that no process runs."""
     out: bool = False
-    """The daemon of this machine has stopped corosync."""
+    """True if this machine's daemon has stopped corosync."""
     barred: bool = False
-    """The daemon cannot start."""
+    """True if a fault prevents the daemon from starting."""
     status_lies: bool = False
     stop_ms: int = 0
     """The duration of a service stop while a fault slows it down; 0 means the normal duration."""
     unkillable_ms: int = 0
-    """If not 0, killing the service fails, provided that the other nodes wait longer than this many ms for it to stop."""
+    """The stop time in ms of a service that survives kills, or 0 if kills work. A kill fails only if the other nodes wait
+    longer than this time for the service to stop."""
     kills: int = 0
     """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
     able_since: int = 0
@@ -86,7 +87,7 @@ class Machine:
     jobs_until: int = 0
 
     def power_off(self) -> None:
-        """Cut the power: everything that lives in memory is lost, and /tmp with it."""
+        """Cut the power. The contents of memory and of /tmp are lost."""
         self.powered = self.booting = self.address = self.service = self.primary = False
         self.locks.clear()
         self.hung.clear()
@@ -104,14 +105,14 @@ class Machine:
         return Found(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
 
     def let_go(self) -> None:
-        """Release the master's duties, as cli/let_go does when the daemon has ended permanently."""
+        """Release the master's duties, as cli/let_go does when the daemon has exited and will not be restarted."""
         self.address = self.service = self.primary = False
         self.locks.clear()
         self.kills += 1
 
 
 def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:
-    """Carry out an action now, without a delay."""
+    """Execute an action immediately."""
     match action:
         case HoldAddress():
             if not machine.device:

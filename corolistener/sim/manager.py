@@ -1,4 +1,4 @@
-"""A manager that relocates VMs itself (`[service] relocate`). It makes the mistakes that a real manager may make."""
+"""Simulates a VMmanager that relocates VMs itself (`[service] relocate`), including the mistakes that a real one may make."""
 
 from functools import partial
 from typing import TYPE_CHECKING

@@ -14,7 +14,7 @@ EVERY, MOST = 3, 30
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """The content of the ledger file at one time."""
+    """A snapshot of the ledger file's content."""
 
     version: Version
     rows: Rows
@@ -27,7 +27,7 @@ class Memory:
 
     - `full`: True if writes fail.
     - `heard`: the newest version that each other node had announced at the time of the last write.
-    - `doubt`: why the file is not trusted, if its marks (see effects/ledger_sqlite) show that it was replaced; otherwise ''.
+    - `doubt`: why the file is not trusted, if its identity markers (effects/ledger_sqlite) reveal a replacement; otherwise ''.
     - `backups`: earlier contents of the file, oldest first.
     - `backed_up`: True if backups are made.
     """
@@ -39,7 +39,7 @@ class Memory:
     heard: dict[NodeId, Version] = field(default_factory=dict)
     doubt: str = ""
     was: Version = Version()
-    """The version that this disk had before a rollback of the file. It is kept until the whole file is written again."""
+    """The ledger version on this disk before the file was rolled back. Reset when the whole file is rewritten."""
     backups: deque[Backup] = field(default_factory=lambda: deque(maxlen=MOST))
     backed_up: bool = True
     writes: int = 0
@@ -62,7 +62,7 @@ class Memory:
         """Replace the ledger file with a backup.
 
         `doubt` is the reason that the daemon will get for distrusting the file. Pass '' if the replacement cannot be detected,
-        because the marks that identify the file were restored, too.
+        because the markers that identify the file were restored, too.
         """
         self.was = max(self.was, self.version)
         self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt

@@ -44,6 +44,6 @@ class MessageChecker:
         return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None
 
     def _whole(self, ring: "Ring") -> bool:
-        """Return whether the ring carries messages to all its nodes."""
+        """Return whether the ring delivers messages to all its nodes."""
         nodes = self.world.totem.nodes
         return not ring.held and self.world.totem.lives(ring) and not any(nodes[node].frozen for node in ring.nodes)

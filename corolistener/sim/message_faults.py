@@ -26,7 +26,7 @@ def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _stalls(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """The ring of this node delivers no messages, but does not break."""
+    """Stall this node's ring: it delivers no messages, but its membership does not change."""
     if node not in world.totem.nodes:
         return lambda: None
     ring = world.totem.nodes[node].ring
@@ -45,7 +45,7 @@ def long_text(text: bytes, size: int) -> bytes:
 
 
 def _long(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """An operator pushes a very long corosync.conf to the cluster."""
+    """Simulate an operator who pushes a very large corosync.conf to the cluster."""
     world.ask(node, PushText(long_text(world.machines[node].disk.text, int(words[0]))))
 
 

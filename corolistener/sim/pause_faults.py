@@ -1,4 +1,4 @@
-"""Pauses of VMs that no node requested: a full storage, a long operation, a guest that has crashed."""
+"""Faults that pause a VM without a request from the daemon: full storage, a long-running operation, or a guest crash."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -32,14 +32,14 @@ def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _busy(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """A user dumps a VM or saves it to a file: the VM is paused for a while and continues by itself."""
+    """Simulate a user who dumps a VM or saves it to a file. The VM is paused for a while and then resumes automatically."""
     if world.estate is not None:
         for at in world.estate.nodes.values():
             at.hypervisor.be_busy(named(world, node, words[0]), world.chance.vary(5000, 100, 50_000))
 
 
 def _panics(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """The guest crashes, and its definition has on_crash=preserve."""
+    """Simulate the crash of a guest whose definition has on_crash=preserve."""
     if world.estate is not None:
         for at in world.estate.nodes.values():
             at.hypervisor.suspend_by_hand(named(world, node, words[0]), Pause.PANICKED)

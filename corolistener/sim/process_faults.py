@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 FIRST_PID = 90_000
 SAYS_MS = 300
 REMEMBERED = 60
-"""An unrelated process in the CPG group replays a random message from this many most recent messages of the ring."""
+"""The number of recent ring messages from which an unrelated process in the CPG group picks one at random to replay."""
 STARTS_MS = 200
 
 
@@ -46,7 +46,7 @@ def _second_process(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _late_leave(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """The daemon is killed and restarted. corosync reports the end of the old process only after the restart."""
+    """Kill and restart the daemon. corosync reports the exit of the old process only after the restart."""
     if node in world.daemons and world.daemons[node].connected:
         world.totem.late[node] = int(words[0])
         world.daemon_ends(node, Departure.PROCDOWN)

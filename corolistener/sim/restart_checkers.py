@@ -23,7 +23,7 @@ WATCHED_MS = 15_000
 EARLY_MS = 500
 """A restarted daemon must start this many ms before `restart_ms` expires, because it also needs time to join the group."""
 NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
-"""Reasons for suspending a VM or stopping the service. In a stable cluster, these reasons can only be caused by the restart."""
+"""Reasons for suspending a VM or stopping the service that, in a stable cluster, only the daemon restart can have caused."""
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class Rest(NamedTuple):
     files: tuple[ConfigId, ...]
 
     def ended(self, node: NodeId, now: int) -> Restart:
-        """Return a `Restart` record for this node, whose daemon has just ended."""
+        """Return a `Restart` record for this node, whose daemon has just exited."""
         others = {other: daemon for other, daemon in self.daemons.items() if other != node}
         return Restart(now, self.ring, others, self.master, self.agreed, self.files)
 
@@ -104,7 +104,7 @@ class RestartChecker:
         return going and self._files(each.ring) == each.files and past < WATCHED_MS
 
     def _rest(self, able: dict[NodeId, State]) -> None:
-        """Record the daemons whose restart would be checked: those in a quorate ring with one settled view and a master."""
+        """Record the daemons in a quorate ring with one settled view and a master. Only their restarts are checked."""
         world = self.world
         self.rested.clear()
         for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():

@@ -32,14 +32,14 @@ def decoded(data: bytes, sender: NodeId) -> Message | Part:
 
 @dataclass(slots=True)
 class Item:
-    """One item in a ring's order: a message, or a daemon that joined or left the group."""
+    """One entry in a ring's totally ordered stream: a message, or a daemon's join or leave."""
 
     node: NodeId
     data: bytes | None = None
     reason: Departure | None = None
     life: int = 0
     pid: int = 0
-    """The id of the process on that node."""
+    """The id of the process that sent the message, joined or left."""
     decoded: Delivered | BadMessage | Piece | None = None
 
     def read(self) -> Delivered | BadMessage | Piece:

@@ -103,7 +103,7 @@ def told(story: Story) -> str:
 
 
 class Teller(VmVerbs, FaultVerbs):
-    """Runs commands; `play` returns the log entries and actions of the nodes. `path` names the story in errors."""
+    """Executes story commands. `play` returns the nodes' log entries and actions. `path` names the story in error messages."""
 
     def __init__(self, path: str = "story") -> None:
         self.path = path
@@ -165,7 +165,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.heard = len(self.w.told)
         return [f"{' '.join(f'n{node}' for node in sorted(nodes))} {text}" for _, nodes, text in found]
 
-    # The world
+    # Cluster setup and simulated time
 
     def do_nodes(self, count: str, *words: str) -> None:
         named = dict(word.split("=", 1) for word in words if "=" in word)
@@ -218,19 +218,19 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.heap.at(_ms(duration), lambda: self.w.power_on(node))
 
     def do_at(self, *words: str) -> None:
-        """Inject a fault at a time, or when a condition holds: sim/faults."""
+        """Inject a fault at a given time, or when a condition holds. See sim/faults for the syntax."""
         faults.inject(self.w, faults.entry(" ".join(["at", *words])))
 
     def do_until(self, duration: str) -> None:
-        """Run the world until this simulated time."""
+        """Run the simulation until the given simulated time."""
         self.w.heap.run(_ms(duration))
 
     def do_heal_everything(self, *absent: str) -> None:
-        """End all faults: of networks, disks, devices, machines and daemons."""
+        """Clear all network, disk, device, machine and daemon faults."""
         seeds.heal(self.w, self._nodes(absent))
 
     def do_settle_for_good(self, *absent: str) -> None:
-        """Wait until nothing changes any more. Raises Violated if that does not happen."""
+        """Wait until the cluster has settled and stays stable. Raises Violated if it does not."""
         seeds.settle(self.w, self._nodes(absent))
 
     # Faults
@@ -296,7 +296,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.go_on(self._node(name))
 
     def do_crash(self, name: str, after: str) -> None:
-        """The daemon dies after this number of further actions."""
+        """Make the daemon crash after the given number of further actions."""
         self.w.daemons[self._node(name)].crash_after = int(after)
 
     def do_device(self, name: str, state: str) -> None:
@@ -334,7 +334,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.totem.say(self._node(name), " ".join(words).encode())
 
     def do_hand_edit(self, name: str, version: str = "+0") -> None:
-        """A person edits corosync.conf and sends SIGHUP to the daemon."""
+        """Simulate an administrator who edits corosync.conf and sends SIGHUP to the daemon."""
         machine = self.w.machines[self._node(name)]
         old = machine.disk.load()[0].id.version
         line = b"config_version: %d\n"
@@ -380,7 +380,7 @@ class Teller(VmVerbs, FaultVerbs):
         self._ask(self._node(name), EditNode(self._node(other), priority=int(priority.removeprefix("priority="))))
 
     def do_edits(self, name: str, count: str) -> None:
-        """Send many requests at once."""
+        """Send `count` priority change requests to this node at once."""
         for number in range(int(count)):
             self._ask(self._node(name), EditNode(NodeId(1), priority=100 + number))
 
@@ -397,7 +397,7 @@ class Teller(VmVerbs, FaultVerbs):
     # Output
 
     def do_show(self, what: str = "") -> None:
-        """Show where the master's duties are, or with `vms` the state of each VM."""
+        """Show which nodes hold the master's duties. With the argument `vms`, show the state of each VM instead."""
         if what == "vms":
             self.show_vms()
             return
@@ -431,7 +431,7 @@ class Teller(VmVerbs, FaultVerbs):
 
 
 def _ms(duration: str) -> int:
-    """Read a duration such as 300ms or 5s. Returns ms. Raises ValueError."""
+    """Parse a duration such as 300ms or 5s into milliseconds. Raises ValueError."""
     number = duration.removesuffix("ms").removesuffix("s")
     if not number.isdigit() or number == duration:
         raise ValueError(f"{duration!r} is no duration: they are like 300ms or 5s")
@@ -458,7 +458,7 @@ EDITS: dict[str, Callable[[bytes, str], bytes]] = {
 
 
 def shown(what: Note | Answer | TicketedAction | str) -> str | None:
-    """Return the text of a note, an answer or an action in a story; None if stories leave it out."""
+    """Format a log entry, a reply or an action for a story's output. Returns None if stories omit the item."""
     match what:
         case str():
             return what

@@ -23,12 +23,12 @@ class FaultVerbs:
         return found
 
     def do_fault(self, fault: str, name: str, *words: str) -> None:
-        """Start a fault now; `fault-ends` ends it."""
+        """Inject a fault now. The command `fault-ends` clears it."""
         self.undo[fault, name] = faults.ALL_FAULTS[fault].strike(self.w, NodeId(int(name.removeprefix("n"))), words)
         self.w.changed()
 
     def do_copy_file(self, name: str, *others: str) -> None:
-        """A person copies a node's corosync.conf to other nodes."""
+        """Copy a node's corosync.conf to other nodes, as an administrator would."""
         first, *nodes = [self.w.machines[NodeId(int(each.removeprefix("n")))] for each in (name, *others)]
         for machine in nodes:
             machine.disk.text = first.disk.text

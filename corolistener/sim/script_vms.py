@@ -52,7 +52,7 @@ HIDDEN_OF_VMS = {
 
 
 def shown_vm(action: TicketedAction) -> str | None:
-    """Return the text of an action about VMs in a story; '' for other actions, None if stories leave it out."""
+    """Format a VM action for a story's output. Returns '' for other actions, and None if stories omit the action."""
     match action:
         case StartVm():
             return f"StartVm({action.vm.name}, generation={action.generation}, {action.reason.value})"
@@ -150,7 +150,8 @@ class VmVerbs:
         agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
 
     def do_watchdog(self, name: str, state: str) -> None:
-        """`watchdog n1 works|broken`: a broken watchdog never resets the node, although nodes rely on it."""
+        """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
+        cluster relies on the reset."""
         self.estate.nodes[_node(name)].watchdog.works = state == "works"
 
     def do_storage(self, name: str, state: str) -> None:
@@ -176,8 +177,9 @@ class VmVerbs:
         self.estate.confirm(_node(at), _node(node))
 
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
-        """Send an operator request at a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`, `order n1 stop VM
-        [force]`, `order n1 wish VM priority=5`, `order n1 excuse n3 [drain]`, `order n1 readmit n3`, `order n1 fence n3`."""
+        """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
+        `order n1 stop VM [force]`, `order n1 wish VM priority=5`, `order n1 excuse n3 [drain]`, `order n1 readmit n3`,
+        `order n1 fence n3`."""
         node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
         orders: dict[str, Callable[[], Order]] = {
             "move": lambda: MoveOrder(VmName(what), node, "cold" not in words),
@@ -209,7 +211,7 @@ class VmVerbs:
         self.estate.alarm(_node(name), calm=False, reason=" ".join(reason))
 
     def do_recover(self, name: str, *words: str) -> None:
-        """`recover n1`: end a panic. `recover n1 ledger`: open the ledger with the available data."""
+        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open with the replicas that are available."""
         if words == ("ledger",):
             self.estate.open_ledger(_node(name))
         else:

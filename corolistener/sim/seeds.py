@@ -37,7 +37,7 @@ LONGER = 0.25
 lost nodes, which are longer than the other timeouts."""
 PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
 PACES = (1, 1, 4, 12, 12)
-"""Factors for the pauses between faults in runs with VMs. Longer pauses let long operations finish."""
+"""Multipliers for the interval between faults in runs with VMs. Longer intervals let slow operations finish."""
 SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
 """Choices for the fraction of fault kinds that a run enables (swarm testing). With few kinds enabled, each kind occurs often
 and with little interference. Some bugs need the same kind three times in a row, which is unlikely among seventy kinds."""
@@ -47,7 +47,7 @@ RECONCILE_MS = (90_000, 15_000, 5000, 1000)
 START_GRACE_MS = (60_000, 20_000, 20_000, 5000)
 CONDITIONAL = 0.25
 INSTALLED = 0.1
-"""The share of clusters that are installed while their VMs already run."""
+"""The fraction of runs in which the daemons are installed on nodes that already run VMs."""
 GOES_BACK = "store-goes-back"
 """The name of the fault that rolls a ledger file back.
 
@@ -55,12 +55,12 @@ The fault is not used in runs in which nodes stay off, are added or removed, or 
 remain after one rollback may not be a majority, and then the cluster correctly waits for an operator.
 """
 IDENTITIES = 0.35
-"""The share of runs in which users and administrators change the identity of VMs."""
+"""The fraction of runs in which users and administrators change the identity of VMs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A generated run. `weights`: the relative probabilities of its faults. `boots`: when each node gets power, in ms."""
+    """A generated run. `weights`: the relative probabilities of its faults. `boots`: when each node is powered on, in ms."""
 
     seed: int
     options: Options
@@ -71,7 +71,7 @@ class Plan:
     weights: tuple[tuple[str, int], ...]
     entries: tuple[Entry, ...]
     ends: int
-    """When all faults end, in ms."""
+    """The simulated time at which all faults are cleared, in ms."""
     vms: tuple[str, ...] = ()
     """The arguments of the command `vms`; empty without VMs."""
     absent: tuple[NodeId, ...] = ()
@@ -205,7 +205,7 @@ def _timing(dice: Random) -> Timing:
 def _entry(
     dice: Random, now: int, weights: tuple[tuple[str, int], ...], nodes: list[NodeId], conditions: Mapping[str, Predicate]
 ) -> Entry:
-    """Generate a random fault. Half of all faults hit the master; a quarter waits for a condition."""
+    """Generate a random fault. Half of all faults hit the master; a quarter are triggered by a condition."""
     name = dice.choices([name for name, _ in weights], [weight for _, weight in weights])[0]
     fault, node = ALL_FAULTS[name], f"n{dice.choice(nodes)}"
     when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
@@ -254,7 +254,7 @@ class Played:
 
 
 def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
-    """End all faults, start everything except nodes that stay `absent`, and drop faults that still wait for a condition."""
+    """Clear all faults, start all nodes except the `absent` ones, and discard faults that have not been triggered yet."""
     world.moments.clear()
     world.totem.arbiter.work(True)
     world.totem.crossing = False
@@ -286,7 +286,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 
 def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
-    """Wait until the cluster has settled and stays so for STEADY_MS. Raises checkers.Violated if that does not happen."""
+    """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
     steady, asked = 0, world.heap.now
     why: str | None = "not looked"
     for _ in range(HEALED_MS // 500):
@@ -309,7 +309,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 
 def play(plan: Plan) -> Played:
-    """Play a plan. `violation` of the result describes the violated rule."""
+    """Run a plan. If a rule is violated, the result's field `violation` describes it."""
     played = Played(plan)
     try:
         played.play()

@@ -36,7 +36,7 @@ UNABLE_MOST_MS = 30_000
 class Away:
     """An outage of a daemon.
 
-    - `dead`: True if the process has ended, False if it is paused.
+    - `dead`: True if the process has exited, False if it is paused.
     - `known`: the other daemons that have detected the outage or were informed of it.
     """
 
@@ -49,7 +49,7 @@ class Away:
 class Back:
     """The return of a daemon after an outage.
 
-    - `dead`: True if the old process had ended, so that the daemon is a new process.
+    - `dead`: True if the old process had exited, so that the daemon is a new process.
     - `stood`: True if the whole machine was frozen, possibly including its clock.
     """
 
@@ -69,14 +69,14 @@ class ServiceChecker:
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.excused: dict[NodeId, Away] = {}
-        """For each node, the daemon outage during which the service may run both there and on another node. The exception still
-        applies if the node rejoins the ring without a daemon."""
+        """For each node, the daemon outage that exempts the node from the rule that the service runs on only one node. The
+        exemption still applies if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
         """For each daemon, the nodes that have acted as master in any ring that the daemon was in."""
         self.changed: dict[object, tuple[object, int]] = {}
-        """The daemons in each ring, and since when the ring has had exactly these daemons."""
+        """The daemons in each ring, and the time at which that set last changed."""
         self.lined: dict[Daemon, int] = {}
-        """Since when each daemon has been in a quorate view."""
+        """For each daemon, the time since which it has been in a quorate view."""
         self.together: dict[tuple[Daemon, NodeId], int] = {}
         """For each pair (daemon, node), when the node entered the daemon's ring. Kept until the daemon first sees a master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
@@ -89,10 +89,10 @@ class ServiceChecker:
         self._who_knows(rings)
         return wrong
 
-    # Execution
+    # Where the service is running
 
     def executing(self) -> list[NodeId]:
-        """Return the nodes on which the service executes now."""
+        """Return the nodes on which the service is currently running."""
         machines = self.world.machines.items()
         return [node for node, machine in machines if machine.powered and machine.service and not machine.frozen]
 
@@ -130,7 +130,7 @@ class ServiceChecker:
             return self.excused.get(node) is away
         back, timing = self.back.get(node), self.world.options.timing
         if back is None or (back.dead and together and node not in self.excused):
-            return False  # not for paused daemons: they are back in the ring before they detect the pause
+            return False  # only a paused daemon gets a grace period here: it rejoins the ring before it detects the pause
         noticed_ms = timing.restart_ms if back.dead else FORMED_MS
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
@@ -234,7 +234,7 @@ class ServiceChecker:
         return None
 
     def swaps(self, node: NodeId, action: TicketedAction) -> str | None:
-        """Only a master that took over from another master may swap priorities."""
+        """Check that a master swaps priorities only if it took over from another master."""
         if not isinstance(action, PrepareConfig) or not isinstance(action.change, SetPriorities):
             return None
         corosync = self.world.totem.nodes.get(node)
@@ -246,7 +246,7 @@ class ServiceChecker:
     # Ability to be master
 
     def _master_is_able(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """A master that cannot perform its duties must give way to a node that can."""
+        """Check that a master that cannot perform its duties hands over to a node that can."""
         now = self.world.heap.now
         for ring, daemons in rings.items():
             acting = next((daemon for daemon in daemons if daemon.pump.core.state.role.acting), None)

@@ -17,7 +17,7 @@ LONG = (4000, 9000, 20_000, 40_000)
 
 
 def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """From now on, an orderly stop of the service takes the time in `words`. With `hangs` the stop never ends."""
+    """Make a clean stop of the service take the time in `words`. With the argument `hangs`, the stop never finishes."""
     machine = world.machines[node]
     if words[0] == "hangs":
         machine.hung.add("service-stop")
@@ -43,14 +43,15 @@ def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _status_lies(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Every status check of the service returns the wrong result."""
+    """Make every status check of the service return the wrong result."""
     machine = world.machines[node]
     machine.status_lies = True
     return partial(setattr, machine, "status_lies", False)
 
 
 def _stays_away(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """The daemon ends and cannot start again while its node runs. With `lets-go`, cli/let_go releases its duties."""
+    """Terminate the daemon and prevent its restart while the node stays up. With the argument `lets-go`, the cleanup program
+    (cli/let_go) releases the daemon's duties."""
     machine = world.machines[node]
     machine.barred = True
     world.daemon_ends(node, Departure.PROCDOWN)
@@ -65,7 +66,7 @@ def _stays_away(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _all_daemons_start_anew(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """All nodes lose power and get it back. Their daemons start one after the other, when corosync already runs."""
+    """Power-cycle all nodes. Their daemons then start one at a time, after corosync is already running."""
     for each in world.machines:
         world.power_off(each)
 
@@ -78,7 +79,7 @@ def _all_daemons_start_anew(world: World, node: NodeId, words: Sequence[str]) ->
 
 
 def _read_only(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """The root file system is read-only: locks, files and the ledger cannot be written."""
+    """Make the root file system read-only, so that locks, files and the ledger cannot be written."""
     machine = world.machines[node]
     machine.read_only = True
     serving.probe_later(world, node)
@@ -91,7 +92,7 @@ def _read_only(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _no_hook(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """The program that starts the service is missing."""
+    """Remove the hook that starts the service."""
     machine = world.machines[node]
     machine.hook = False
     serving.probe_later(world, node)
@@ -104,7 +105,7 @@ def _no_hook(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def restore(world: World, node: NodeId) -> None:
-    """End all faults of this module."""
+    """Clear all faults that this module defines."""
     machine = world.machines[node]
     machine.stop_ms = machine.unkillable_ms = 0
     machine.status_lies = machine.barred = machine.read_only = False

@@ -19,7 +19,7 @@ SAYING_MS = 30
 
 
 def let_go(world: "World", node: NodeId) -> None:
-    """Simulate cli/let_go: release the duties of a daemon that has ended permanently, and report that to the group."""
+    """Simulate cli/let_go: release the duties of a daemon that has exited permanently, and report that to the group."""
     machine = world.machines[node]
     if not machine.powered or not machine.barred or node in world.daemons:
         return
@@ -47,7 +47,7 @@ def serve(world: "World", node: NodeId, serving: Serving) -> None:
 
 
 def probe_later(world: "World", node: NodeId) -> None:
-    """Let this node's daemon check, after a while, whether the node can take the duties of a master."""
+    """Schedule the daemon's check of whether this node can take on the duties of a master."""
     daemon, machine = world.daemons.get(node), world.machines[node]
 
     def look() -> None:

@@ -14,7 +14,7 @@ USUAL: Said = (("version", "1"),)
 
 
 def care_of(said: Said) -> dict[str, Any]:
-    """Return the fields of Care that these settings define."""
+    """Convert the fencing and shutdown settings into keyword arguments for the core's configuration class `Care`."""
     given, care = dict(said), dict[str, Any]()
     if "fencing.proofs" in given:
         care["proofs"] = tuple(map(ProofKind, given["fencing.proofs"].split("+")))
@@ -49,7 +49,7 @@ class SettingsChecker:
         return None
 
     def _differ(self, node: NodeId, other: NodeId, state: State) -> dict[str, tuple[str, str]] | None:
-        """Return the settings that differ between `node` and `other`. Returns None if the daemon of `other` has ended or
+        """Return the settings that differ between `node` and `other`. Returns None if the daemon of `other` has exited or
         restarted since the view in `state` was formed."""
         daemon = self.world.daemons.get(other)
         if daemon is None or daemon.config.incarnation != state.group.peers[other].incarnation:

@@ -54,6 +54,6 @@ def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
 
 
 def _sentence(violation: str) -> str:
-    """Return the violated rule, without times, nodes and numbers."""
+    """Strip the time and all numbers from a violation message, so that violations of the same rule compare equal."""
     text = violation.partition(": ")[2]
     return "".join(letter for letter in text if not letter.isdigit()).partition(";")[0][:40]

@@ -52,5 +52,5 @@ class StartChecker:
         if passed + SLACK_MS < grace_ms:
             return f"node {by} has node {node} switched off, which boots, {passed} ms after the start"
         if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
-            return f"node {by} has node {node} switched off, whose corosync has come"  # corosync is up: 5 times the grace
+            return f"node {by} has node {node} switched off, whose corosync has come"  # 5x grace period if corosync is up
         return None

@@ -16,7 +16,7 @@ DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
 
 
 def boot(world: "World", node: NodeId, boots_ms: int, later_ms: int = 0) -> None:
-    """Give the machine power. Its corosync starts after `boots_ms`, its daemon `later_ms` after corosync."""
+    """Power the machine on. corosync starts after `boots_ms`, and the daemon starts `later_ms` after corosync."""
     if world.machines[node].powered:
         return
     world.power_on(node, corosync=False, daemon=False)
@@ -37,8 +37,8 @@ def boot(world: "World", node: NodeId, boots_ms: int, later_ms: int = 0) -> None
 
 
 def cold_start(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """All nodes lose power. Each word says how a machine boots when the power returns: `n3+8000`, or `n3+8000+2000` if the
-    daemon starts 2 s after corosync."""
+    """Power-cycle all nodes. Each argument gives a machine's boot time in ms: `n3+8000`, or `n3+8000+2000` if the daemon starts
+    2 s after corosync."""
     for other in world.machines:
         world.power_off(other)
 
@@ -51,7 +51,7 @@ def cold_start(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _cold_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Most machines boot in nearly the same time; one or two need much longer."""
+    """Choose random boot times: similar for most machines, and much longer for one or two."""
     slow = set(dice.sample(nodes, dice.choice((1, 1, 2)) if len(nodes) > 2 else 1))
     return tuple(
         f"n{node}+{dice.choice(BOOTS_MS[3:] if node in slow else BOOTS_MS[:4])}+{dice.choice(DAEMON_LATER_MS)}"

@@ -1,7 +1,7 @@
 """Faults that roll back or clone ledger files: the machine boots with a file that differs from what it last wrote.
 
 - `backup`, `clone`: the file is replaced with an older copy or with another node's file. The node detects the replacement by
-  the file's marks (see effects/ledger_sqlite).
+  the file's identity markers (see effects/ledger_sqlite).
 - `snapshot`: the whole disk is rolled back, including the marks, so only other nodes can detect the rollback. The cluster gives
   no guarantee for a change of which no node has a record. So the fault chooses a version only if all other disks record that
   this node had a newer version.

@@ -15,7 +15,7 @@ LOOK_MS = 100
 SPOKEN_MS = (500, 2000, 4000)
 """Possible delays between an operator's confirmation that a node is off and the actual power-off.
 
-After a confirmation, the cluster waits for one lease plus the grace time. All delays are shorter than the shortest such wait.
+After a confirmation, the cluster waits for one lease plus the grace period. All delays are shorter than the shortest such wait.
 """
 
 
@@ -53,7 +53,7 @@ def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo 
     estate, machine = world.estate, world.machines[node]
     daemon = world.daemons.get(node)
     if estate is None or daemon is None or not daemon.responsive or machine.hung or not estate.nodes[node].hypervisor.answers:
-        return None  # skip the fault: the wait after a confirmation suffices only if the node can release its duties
+        return None  # skip the fault: an early confirmation is safe only if the node can still release its duties by itself
     if node not in world.totem.nodes or not world.totem.quorate(node):
         return None
     world.totem.freeze(node, True)

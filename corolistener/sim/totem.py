@@ -32,8 +32,9 @@ QUORUM_LAG_MS = (1, 0, 40)
 UNSENT_MOST = 40
 CROSSING = 0.3
 DISTURBED = (1, 0, 9)
-"""Range of a random draw. If a member can reach a node outside the new ring, the ring forms only on a draw of 0. Measured with
-corosync 3.1.7: two nodes had a ring for only 2 of 45 s while a third node sent join requests to one of them every 1.2 s."""
+"""Models how a node outside a new ring disrupts its formation. If a member can reach such a node, the ring forms only if a
+random number from this range is 0. Measured with corosync 3.1.7: two nodes had a ring for only 2 of 45 s while a third node
+sent join requests to one of them every 1.2 s."""
 SAMPLE = "debian"
 """The cluster name in the corosync.conf that a distribution installs."""
 PACKED = 180
@@ -47,7 +48,7 @@ class Corosync:
     """The corosync process of one node. Its client is the node's daemon."""
 
     ring: Ring
-    votes: Counting  # the votequorum state, including the corosync.conf that is loaded
+    votes: Counting  # the votequorum state, including the currently loaded corosync.conf
     processes: set[Process] = field(default_factory=set)
     """The processes in the group."""
     outbox: deque[Item] = field(default_factory=deque)
@@ -57,7 +58,7 @@ class Corosync:
     """The process id of this corosync's client."""
     deliver_due: int = 0
     batch: list[None] | None = None
-    """One entry for each item that will be delivered at `deliver_due`."""
+    """Counts the ring items in the next delivery, which is scheduled for `deliver_due`: one placeholder per item."""
     news_due: int = 0
     news: int = 0
     alone: bool = True  # True if this corosync has been alone in its ring since it started
@@ -85,7 +86,7 @@ class Totem:
         self._restless = 0
         self.sequence: dict[NodeId, int] = {}
         self.narrow: dict[NodeId, int] = {}
-        """The real packet size limit of each node's paths in bytes, if corosync assumes a higher limit."""
+        """For each node, the real maximum packet size of its network paths in bytes. Set only while corosync assumes more."""
         self.clean: set[NodeId] = set()
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
@@ -96,7 +97,7 @@ class Totem:
         self.crossing = False
         """If True, the nodes' announcements of expected votes race at the next reload of differing corosync.conf files."""
 
-    # Changes of nodes and network
+    # Node and network changes
 
     def start(self, node: NodeId, file: FileRead) -> None:
         """Start corosync. At first the node is alone in its ring."""
@@ -120,7 +121,7 @@ class Totem:
             self.reconsider()
 
     def cut(self, parts: Iterable[Iterable[NodeId]]) -> None:
-        """Cut the network into these parts. All nodes that are not named are in part 0."""
+        """Split the network into the given partitions. Nodes that are not listed are in partition 0."""
         self.parts = {node: number for number, part in enumerate(parts, 1) for node in part}
         self.reconsider()
 
@@ -139,11 +140,11 @@ class Totem:
                 self.heap.after(self.chance.vary(*STIR_MS), lambda: self._stir(turn + 1))
 
     def hold(self, ring: Ring) -> None:
-        """Stop all messages of the ring."""
+        """Stall the ring, so that it delivers no messages."""
         ring.held = True
 
     def release(self, ring: Ring) -> None:
-        """Let the ring carry messages again, if it still exists."""
+        """Resume message delivery on a stalled ring, if it still exists."""
         ring.held = False
         self._go_on(ring)
 
@@ -155,7 +156,7 @@ class Totem:
             self._go_on(ring)
 
     def mend(self) -> None:
-        """End all transport faults: let corosync discover the MTU of all paths, and resume all stalled rings."""
+        """Clear all transport faults: let corosync discover the MTU of all paths, and resume all stalled rings."""
         for node in list(self.narrow):
             self.widen(node)
         for corosync in self.nodes.values():
@@ -209,7 +210,7 @@ class Totem:
         return [frozenset(component) for component in found]
 
     def _disturbed(self, component: frozenset[NodeId]) -> bool:
-        """Return whether a node of this set hears a node outside it. False for a single node, which forms its ring at once."""
+        """Return whether a node in this set can reach a node outside it. False for a single node, whose ring forms at once."""
         if len(component) == 1:
             return False
         outside = [node for node, corosync in self.nodes.items() if node not in component and not corosync.frozen]
@@ -227,7 +228,7 @@ class Totem:
             ring.limit[node] = limits[side]
 
     def _mend(self, ring: Ring) -> None:
-        """Continue a broken ring, because the network recovered before any node had left the ring."""
+        """Restore a broken ring if the network has recovered before any node left the ring."""
         ring.limit = None
         self._go_on(ring)
         for node in ring.nodes:
@@ -307,7 +308,7 @@ class Totem:
     # Messages
 
     def connect(self, node: NodeId, pid: int) -> None:
-        """A daemon connects with its corosync and joins the group."""
+        """Connect a daemon to its corosync, and join it to the CPG group."""
         self.nodes[node].told, self.nodes[node].pid = None, pid
         self._tell_quorum(node, 0)
         self._put(node, Item(node, life=self.nodes[node].life, pid=pid))
@@ -318,7 +319,7 @@ class Totem:
             self._put(item.node, item)
 
     def disconnect(self, node: NodeId, reason: Departure) -> None:
-        """A daemon has disconnected from its corosync."""
+        """Handle a daemon's disconnect from its corosync."""
         corosync = self.nodes.get(node)
         if corosync is None:
             return
@@ -329,7 +330,7 @@ class Totem:
         self.heap.after(self.late.pop(node), partial(self.other, gone)) if node in self.late else self._put(node, gone)
 
     def say(self, node: NodeId, data: bytes) -> bool:
-        """Send a message to the group. Returns False if corosync takes no messages at the moment."""
+        """Send a message to the group. Returns False if corosync is not accepting messages."""
         corosync = self.nodes.get(node)
         if corosync is None:
             return True
@@ -447,7 +448,7 @@ class Totem:
                 self._recounted(node)
 
     def lives(self, ring: Ring) -> bool:
-        """Return whether the ring is unbroken and all its nodes are still in it."""
+        """Return whether the ring is intact and all its nodes are still in it."""
         nodes = self.nodes
         return ring.limit is None and all(node in nodes and nodes[node].ring is ring for node in ring.nodes)
 

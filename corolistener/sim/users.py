@@ -41,7 +41,7 @@ class Users:
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
 
     def contradicts(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
-        """Return a violation if it is wrong to record this VM as shut down by its user now; otherwise None.
+        """Return a violation if the cluster has no valid reason to record this VM as shut down by its user; otherwise None.
 
         An operator's stop request always justifies the record, because the request may be executed late. A manual shutdown
         justifies the record only until the user has restarted the VM on its assigned node and that node has had time to report

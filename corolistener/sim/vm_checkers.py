@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 
 BY_HAND_MS = 5000
 NEWS_MS = 1000
-"""How long an event of a hypervisor may take until the daemon has reacted to it."""
+"""The maximum time in ms from a hypervisor event to the daemon's reaction."""
 SLACK_MS = 100
 FEW, SELDOM = 12, 16
 """In clusters with more than FEW nodes, the ledger is large, so it is fully compared only once every SELDOM versions."""
 
 
 class VmChecker:
-    """Checks a world with VMs. `wrong` is the first violation; `Checker.look` raises it."""
+    """Checks a simulated cluster with VMs. `wrong` holds the first violation, which `Checker.look` raises."""
 
     def __init__(self, world: "World", estate: "Estate") -> None:
         self.world, self.estate = world, estate
@@ -63,7 +63,7 @@ class VmChecker:
         self.looked_at = -1
         self.promises = Promises(world)
         self.named: set[VmName] = set()
-        """The names of VMs that any ledger has ever had."""
+        """The names of all VMs that have ever been in a ledger."""
         self.placed: set[VmName] = set()
         """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
         self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
@@ -93,10 +93,10 @@ class VmChecker:
             for node, daemon in self.world.daemons.items():
                 self._stable_for_good(node, daemon.pump.core.state)
 
-    # -- execution
+    # -- where VMs are running
 
     def _runs_once(self) -> None:
-        """No VM executes on two nodes at the same instant."""
+        """Check that no VM runs on two nodes at the same time."""
         for name in self.estate.executions.twice:
             where = self.estate.executions.now[name].values()
             lawful = [each for each in where if not each.rogue and not self._astray(each)]
@@ -134,7 +134,7 @@ class VmChecker:
         return max(self.vague.get((name, each.node), 0), *map(self._able_since, (each, *others)))
 
     def _able_since(self, each: Interval) -> int:
-        """Return since when the node's daemon could have stopped this instance; the current time if it still cannot."""
+        """Return the time since which the node's daemon has been able to stop this instance, or now if it is still unable."""
         node, now = each.node, self.world.heap.now
         daemon, hypervisor = self.world.daemons.get(node), self.estate.nodes[node].hypervisor
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen:
@@ -234,7 +234,7 @@ class VmChecker:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
 
     def _in_nobodys_care(self, node: NodeId, name: VmName) -> bool:
-        """Return whether the instance exists and no ledger has ever had a row of its VM."""
+        """Return whether the instance exists and its VM has never been in any ledger."""
         instance = self.estate.nodes[node].hypervisor.instances.get(name)
         return (
             instance is not None
@@ -264,8 +264,8 @@ class VmChecker:
                 self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
 
     def _placed_for_good(self, node: NodeId, name: VmName, what: str) -> None:
-        """A node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority. Exception:
-        the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
+        """Check that a node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority.
+        Exception: the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
         s = self.world.daemons[node].pump.core.state
         instance, ledger = self.estate.nodes[node].hypervisor.instances.get(name), s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
@@ -387,7 +387,7 @@ class VmChecker:
             self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
 
     def line_of(self, version: Version) -> Iterator[Version]:
-        """Yield a ledger version and its ancestors: the version on which its term is based, that version's base, and so on."""
+        """Yield a ledger version and its ancestors. The parent of a version is the version from which its term started."""
         yield version
         while (version := replace(version, index=0)) in self.parents:
             version = self.parents[version]
@@ -415,7 +415,8 @@ class VmChecker:
         return accounts.durable(self.world, self._disks(version), node)
 
     def _on_disks(self, s: State, name: VmName) -> bool:
-        """Return whether this node's row of the VM is on a majority of disks, or was on a majority before the nodelist grew."""
+        """Return whether the VM's row in this node's ledger is durable: a majority of nodes has stored it, or had done so
+        before the nodelist grew."""
         version = _version_of(s, name)
         return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
 

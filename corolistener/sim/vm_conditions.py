@@ -20,13 +20,13 @@ def _states(world: "World") -> dict[NodeId, State]:
 
 
 def _fencing(world: "World") -> NodeId | None:
-    """Return the master if it has a fence in flight."""
+    """Return the master if it is currently fencing a node."""
     at_work = (n for n, s in _states(world).items() if any(each.ticket is not None for each in s.fencing.attempts.values()))
     return min(at_work, default=None)
 
 
 def _fenced(world: "World") -> NodeId | None:
-    """Return a node whose fence is in flight."""
+    """Return a node that is currently being fenced."""
     for s in _states(world).values():
         for node, each in s.fencing.attempts.items():
             if each.ticket is not None:

@@ -23,7 +23,7 @@ ITS = "its"
 
 
 def _named(world: "World", node: NodeId, word: str) -> VmName:
-    """Return the name of the VM that `word` means. If the word is `its` and the node has no VM, return an unused name."""
+    """Resolve the fault argument `word` to a VM name. `its` selects a VM of this node, or an unused name if there is none."""
     if word != ITS or world.estate is None:
         return VmName(word)
     rows = sorted(world.estate.newest().on(node), key=lambda row: not row.to)
@@ -36,14 +36,14 @@ def _created(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _user_starts(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """A user starts a VM on this node, even if it belongs elsewhere."""
+    """Simulate a user who starts a VM on this node, even if the VM is placed on another node."""
     name = _named(world, node, words[0])
     if world.estate is not None and name in world.estate.users.vms:
         world.estate.start(name, node)
 
 
 def _user_starts_again(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """A user starts a VM again after a shutdown, on the node where it belongs."""
+    """Simulate a user who starts a shut-down VM again on its assigned node."""
     name, estate = _named(world, node, words[0]), world.estate
     row = estate.newest().placements.get(name) if estate is not None else None
     if estate is not None and row is not None and not estate.users.wanted.get(name, True):
@@ -132,7 +132,7 @@ def _panic(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 
 def _all_power(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """All nodes lose power, and get it back in this order, 1.5 s apart."""
+    """Cut the power of all nodes, and power them on again in the given order, 1.5 s apart."""
     for other in world.machines:
         world.power_off(other)
 
@@ -173,7 +173,7 @@ def _fills(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _drains(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """An operator puts this node into maintenance, with or without a drain, and later ends that."""
+    """Simulate an operator who puts this node into maintenance, with or without a drain, and later ends the maintenance."""
     estate = world.estate
     if estate is None:
         return None

@@ -1,4 +1,4 @@
-"""The jobs of a virtual hypervisor for VMs, and how long they take."""
+"""The VM jobs of a simulated hypervisor, and their durations."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -43,5 +43,5 @@ def name_of(action: VmAction) -> VmName:
 
 
 def kind_of(action: VmAction) -> str:
-    """Return the name of this action's fault: vm-start, vm-resume, vm-suspend, vm-stop, vm-mark, vm-migrate and so on."""
+    """Return the name of the fault that affects this action, for example vm-start, vm-suspend or vm-migrate."""
     return f"vm-{type(action).__name__.removesuffix('Vm').lower()}"

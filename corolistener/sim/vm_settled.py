@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> str | None:
-    """Return why the VMs have not settled yet, or None if they have. `states` has the members of one quorate view."""
+    """Return why the VMs have not settled yet, or None if they have. `states` holds the members of one quorate view."""
     first = next(iter(states.values())).replica
     for node, s in states.items():
         if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
@@ -61,7 +61,7 @@ def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bo
 def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -> bool:
     """Return whether the only instance of a VM was started by its user on this node and then suspended by the daemon.
 
-    Returns False if the daemon ended before it could record the reason for the suspend on the instance. In that case the next
+    Returns False if the daemon exited before it could record the reason for the suspend on the instance. In that case the next
     daemon reports that the reason is unknown.
     """
     instance, began, checker = (
@@ -80,7 +80,8 @@ def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -
 
 
 def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
-    """Return whether the node has another VM of this name that is paused, but not by a daemon. Rule 9 forbids touching it."""
+    """Return whether the node has a different VM with this name that was paused by something other than a daemon. The cluster
+    must not touch such a VM (safety.md, rule 9)."""
     assert world.estate is not None
     assert world.checker.vms is not None
     instance = world.estate.nodes[node].hypervisor.instances[row.vm.name]
@@ -103,12 +104,12 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
         if estate.users.wanted.get(name) and row.node in states and _interrupted(world, estate, row.node, name):
             return f"{name} is shut down, and its user started it on node {row.node}"
         image, users = image_of(row.vm), estate.users
-        if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # operator requests may fail
+        if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
             node = users.began[image][0]
-            if node == row.node or node in instances:  # else the start was undone: docs/sabotage.md, "What checkers accept"
+            if node == row.node or node in instances:  # on other nodes, a manual start may be undone (docs/sabotage.md)
                 return f"{name} is shut down, and its user has started it on node {node}"
         return f"{name} is shut down and runs on {running}" if running else None
-    proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` checks the proof
+    proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` finds missing proofs
     if (
         estate.users.wanted.get(name)
         and row.node not in states

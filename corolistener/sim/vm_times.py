@@ -14,4 +14,4 @@ probability of this case, and CAUSE_MS is the delay of the event."""
 CONNECT_MS = (10, 1, 300)
 STUMBLES_MS = (10, 1, 50)
 STARTS_MS = 40
-"""How long a VM that a user starts is visible as suspended before it executes anything."""
+"""How long a manually started VM appears as suspended before it begins to run."""

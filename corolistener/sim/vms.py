@@ -1,6 +1,7 @@
-"""The VM part of a world: hypervisors, watchdogs, fence agents, and the users who own the VMs.
+"""The VM-related components of a simulated cluster: hypervisors, watchdogs, fence agents, and the users who own the VMs.
 
-A world without `VmOptions` has no such part. `wanted` records what users want, and the checkers compare the cluster with it.
+These components exist only if `VmOptions` are given. `wanted` records which VMs should be running according to their users, and
+the checkers compare the cluster's state with that record.
 """
 
 from collections.abc import Sequence
@@ -100,7 +101,7 @@ class VmOptions:
 
 @dataclass(slots=True)
 class Node:
-    """The VM part of one machine."""
+    """The VM-related components of one simulated machine."""
 
     hypervisor: Hypervisor
     watchdog: Watchdog
@@ -108,7 +109,7 @@ class Node:
 
 
 class Estate:
-    """The VM part of one world."""
+    """The VM-related components of a simulated cluster."""
 
     def __init__(self, world: "World", options: VmOptions) -> None:
         self.world, self.options = world, options
@@ -125,7 +126,7 @@ class Estate:
         self.lacks: dict[NodeId, frozenset[str]] = {}
         """For each node, the resources that VM definitions need and that the node lacks."""
         self.blind: set[NodeId] = set()
-        """Nodes whose settings name no hypervisor."""
+        """Nodes that have no hypervisor configured."""
         self.other_settings: dict[NodeId, Said] = {}
         """Nodes whose settings differ from those of the other nodes."""
 
@@ -162,7 +163,7 @@ class Estate:
         if wait is not None:
             self.world.heap.after(wait, lambda: self.world.power_on(node) if machine.boot == boot else None)
 
-    # Called by the world
+    # Methods that `World` calls
 
     def care_of(self, node: NodeId) -> Care:
         o = self.options
@@ -204,10 +205,10 @@ class Estate:
             self.nodes[node].watchdog.go_on()
 
     def go_on(self, node: NodeId) -> None:
-        """Continue after a fault of this node's hypervisor."""
+        """Resume this node's hypervisor after a fault has been cleared."""
         self.nodes[node].hypervisor.go_on()
 
-    # The external systems of a daemon
+    # The simulated external systems that a daemon uses
 
     def _begin(self, daemon: "Daemon", action: TicketedAction, finish: Finish) -> Cancel:
         world, machine = self.world, daemon.machine
@@ -243,13 +244,13 @@ class Estate:
     # Users and operators
 
     def create(self, vm: Vm, node: NodeId) -> None:
-        """A user creates a VM on a node and starts it, without a request to the cluster."""
+        """Simulate a user who creates and starts a VM directly on a node, bypassing the cluster."""
         self.users.vms[vm.name] = known_as(vm)
         self.users.wanted[vm.name] = True
         self.start(vm.name, node)
 
     def start(self, name: VmName, node: NodeId) -> None:
-        """A user starts a VM on a node, perhaps a second instance of it. Without power or libvirtd nothing happens."""
+        """Simulate a manual start of a VM, possibly as a second instance. Does nothing if the node or libvirtd is down."""
         vm, hypervisor, row = self.users.vms[name], self.nodes[node].hypervisor, self.newest().placements.get(name)
         if not self.world.machines[node].powered or not hypervisor.answers or not vm.storages <= hypervisor.storages:
             return
@@ -259,7 +260,7 @@ class Estate:
             self.users.doubled.add(name)
         self.users.wanted[name] = True
         if (rest := self.users.paused.get(name)) is not None and rest.node == node:
-            del self.users.paused[name]  # a second instance elsewhere does not end the first one's pause
+            del self.users.paused[name]  # only a start on the same node resumes the instance that the user paused
         hypervisor.begin_by_hand(vm, rogue)
         self.users.began[name] = node, self.world.heap.now
         self.world.changed()
@@ -273,7 +274,7 @@ class Estate:
         return max(kept, key=lambda each: each[0])[1]
 
     def shut_down(self, name: VmName, late_ms: int | None = None) -> None:
-        """A user shuts a VM down, wherever it runs. `late_ms` delays the event that reports the user as the cause."""
+        """Simulate a user who shuts a VM down on whichever node it runs. `late_ms` delays the event that reports the cause."""
         for number, node in sorted(self.nodes.items()):
             instance = node.hypervisor.instances.get(name)
             if instance is not None and instance.running:
@@ -298,8 +299,8 @@ class Estate:
             self.world.configure(node, care=replace(daemon.config.care, capacity=capacity))
 
     def suspend(self, name: VmName) -> None:
-        """A user suspends a running VM. The checkers expect the node's daemon to detect the suspend if the daemon is allowed to
-        run VMs both now and NOTICED_MS later."""
+        """Simulate a user who suspends a running VM. The checkers expect the node's daemon to detect the suspend if the daemon
+        is allowed to run VMs both now and NOTICED_MS later."""
         for node, at in sorted(self.nodes.items()):
             sure = self._watches(node)
             instance, daemon = at.hypervisor.suspend_by_hand(name), self.world.daemons.get(node)
@@ -312,7 +313,7 @@ class Estate:
         rest.sure = sure and self._watches(rest.node) and self.world.daemons.get(rest.node) is rest.daemon
 
     def _watches(self, node: NodeId) -> bool:
-        """Return whether the node's daemon receives its hypervisor's events, may run VMs, and has no other work on them."""
+        """Return whether the node's daemon receives its hypervisor's events, may run VMs, and has no VM jobs in progress."""
         daemon, hypervisor = self.world.daemons.get(node), self.nodes[node].hypervisor
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen or hypervisor.jobs:
             return False
@@ -335,17 +336,17 @@ class Estate:
         return self.world.requests
 
     def harmless(self, node: NodeId) -> bool:
-        """Return whether the machine has no power, which an operator checks before a confirmation."""
+        """Return whether the machine is powered off. An operator checks this before confirming that the node is off."""
         return not self.world.machines[node].powered
 
     def alarm(self, at: NodeId, calm: bool, reason: str = "") -> int:
-        """An operator requests a panic, or the end of the panic if `calm` is True. Returns the request's number."""
+        """Send an operator request to start a panic, or to end it if `calm` is True. Returns the request's number."""
         self.world.requests += 1
         self._event(at, AlarmAsked(self.world.requests, calm, reason, "2026-01-01 00:00:00"))
         return self.world.requests
 
     def open_ledger(self, at: NodeId) -> int:
-        """An operator requests to open the ledger with the available data. Returns the request's number."""
+        """Send an operator request to force the ledger open with the available replicas. Returns the request's number."""
         self.world.requests += 1
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
@@ -376,10 +377,10 @@ class Estate:
         if at in self.world.daemons:
             self.world.daemons[at].take(event)
 
-    # After all faults
+    # Recovery at the end of a run
 
     def heal(self) -> None:
-        """End all faults of hypervisors, disks, storages, fence agents and identities."""
+        """Clear all hypervisor, disk, storage, fence agent and VM identity faults."""
         self.unmeasured.clear()
         for node, at in self.nodes.items():
             at.hypervisor.full = False
@@ -411,7 +412,7 @@ class Estate:
                     self.order(node, MaintenanceOrder(idle, on=False))
 
     def _wake(self, node: NodeId) -> None:
-        """Request a start for every second VM that a user has suspended."""
+        """Send start requests for half of the VMs that users have suspended."""
         for name in sorted(self.users.paused)[::2]:
             if not self.world.daemons[node].queue:
                 self.order(node, StartOrder(name))
@@ -429,7 +430,7 @@ class Estate:
 
 
 def read_options(words: Sequence[str]) -> VmOptions:
-    """Read the options of the command `vms`. Raises ValueError.
+    """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]]`
@@ -458,7 +459,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
 
 
 def read_vm(name: VmName, words: Sequence[str]) -> Vm:
-    """Read the options of a VM. Raises ValueError.
+    """Parse the options of a VM. Raises ValueError.
 
     `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
     [needs=bridge:vmbr1,...]`
@@ -484,7 +485,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
 
 
 def span_ms(text: str) -> int | None:
-    """Read a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
+    """Parse a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
     if text in ("off", "never"):
         return None
     return int(text.removesuffix("ms").removesuffix("s")) * (1 if text.endswith("ms") else 1000)

@@ -42,7 +42,7 @@ class QuorumOptions:
     flags: tuple[str, ...] = ()
 
     def votes_of(self, number: int) -> int:
-        """Return the votes of the node at this place in the list, counted from 0."""
+        """Return the votes of the node at this zero-based index in the nodelist."""
         return self.votes[number] if self.votes else 1
 
     def lines(self) -> str:
@@ -112,7 +112,7 @@ def file_read(text: bytes, path: str) -> FileRead:
 
 
 def half(votes: int) -> int:
-    """Return the smallest number that is more than half."""
+    """Return the smallest number of votes that is a majority."""
     return votes // 2 + 1
 
 

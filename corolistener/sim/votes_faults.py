@@ -13,7 +13,7 @@ from corolistener.sim.world import World
 
 
 def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Run `corosync-quorumtool -e NUMBER` at this node."""
+    """Run `corosync-quorumtool -e NUMBER` on this node."""
     world.totem.expect(node, int(words[0]))
 
 
@@ -30,7 +30,7 @@ def _side_shrinks(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _reload_read(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Run `corosync-cfgtool -R` at this node: every node of its ring reads its own file."""
+    """Run `corosync-cfgtool -R` on this node, so that every node in its ring reloads its own corosync.conf."""
     world.reload(node)
 
 
@@ -64,7 +64,7 @@ def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
         world.connect_later(node)
 
     def back() -> None:
-        """A person runs `systemctl restart corosync`."""
+        """Simulate an administrator who runs `systemctl restart corosync`."""
         if node in world.totem.nodes and node in world.totem.strangers:
             world.stop_corosync(node)
             world.start_corosync(node)
@@ -90,4 +90,4 @@ VOTES_FAULTS: dict[str, Fault] = {
     "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000)),
     "announcements-cross": Fault(_crossing),
 }
-"""Maps the fault names in stories and random runs to their definitions. seeds_votes picks them with separate random numbers."""
+"""Maps the fault names in stories and random runs to their definitions. seeds_votes picks them with its own generator."""

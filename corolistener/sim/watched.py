@@ -19,15 +19,15 @@ class Crash(BaseException):
 
 
 class Watched(Pump):
-    """A pump that checks each message when the core decides to send it. A later check would be wrong, because a correct message
-    may become stale while it waits for the ring."""
+    """An event pump that checks each message when the core decides to send it. A later check would be wrong, because a correct
+    message may become stale while it is queued for sending."""
 
     def __init__(self, daemon: "Daemon", ports: Mapping[Family, Effect]) -> None:
         super().__init__(daemon.config, ports, daemon, daemon)
         self.daemon = daemon
 
     def pass_time(self, now: Instant) -> None:
-        """Checks that the next deadline is in the future: otherwise the daemon would never sleep again."""
+        """Handle expired timers, and check that the next deadline is in the future. Otherwise the daemon would busy-loop."""
         super().pass_time(now)
         deadline = self.deadline()
         assert deadline is None or deadline > now, f"a daemon is to wake at {deadline} ms, and it is {now} ms"

@@ -54,14 +54,14 @@ CONNECT_MS = (5, 1, 100)
 STARTED_AGAIN_MS = (10_000, 1000, 30_000)
 CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
 ALWAYS_LOOKED_AT = 12
-"""In worlds with at most this many nodes the checkers run after every event."""
+"""In clusters with at most this many nodes, the checkers run after every event."""
 PULSE_MS = 10
 """The minimum interval between checker runs after events that change no state, such as a plain heartbeat."""
 JOURNAL_MOST = 20_000
 """The number of steps in a journal segment. It is high because each segment begins with an expensive copy of the state."""
 
 Predicate = Callable[["World"], NodeId | None]
-"""A condition on the world. Returns the node concerned, or None while the condition does not hold."""
+"""A condition on the simulated cluster. Returns the node for which the condition holds, or None."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -74,7 +74,7 @@ class Moment:
 
 @dataclass(slots=True)
 class Options:
-    """The settings that all nodes of a world share."""
+    """The settings that all nodes of a simulated cluster share."""
 
     timing: Timing = field(default_factory=Timing)
     cloud: CloudAddress | None = CLOUD
@@ -87,7 +87,7 @@ class Options:
 
 
 class Daemon:
-    """One daemon process: its pump, its timer, and the calls that wait while the process is stopped."""
+    """One daemon process: its event pump, its timer, and the calls that are queued while the process is paused."""
 
     def __init__(self, world: "World", machine: Machine, incarnation: str) -> None:
         self.world, self.machine = world, machine
@@ -118,10 +118,10 @@ class Daemon:
     def responsive(self) -> bool:
         return self.alive and not self.paused
 
-    # Input of the pump
+    # Input to the event pump
 
     def take(self, *events: Heard) -> None:
-        """Post events to this daemon. It handles them at once unless it is stopped."""
+        """Post events to this daemon. It handles them at once unless it is paused."""
         self.do(partial(self._post, events))
 
     def _post(self, events: tuple[Heard, ...]) -> None:
@@ -170,7 +170,7 @@ class Daemon:
             self.do(self.queue.popleft())
         self.do(lambda: self.pump.pass_time(self.now()))
 
-    # Ports of the engine: ring, teller, effects
+    # Interfaces that the engine calls: sending messages, reporting, and executing actions
 
     def count(self) -> None:
         """Count down to a planned crash. Called before each action and message (except heartbeats) of the core."""
@@ -252,7 +252,7 @@ class Daemon:
         return cancel
 
     def _lives_on(self, action: TicketedAction) -> bool:
-        """Return whether a kill of the service fails. It fails only if the other nodes wait for the configured stop time."""
+        """Return whether the service survives this kill, which requires that the other nodes wait for its full stop time."""
         return isinstance(action, KillService) and 0 < self.machine.unkillable_ms < self.pump.core.state.role.serves_ms
 
 
@@ -287,7 +287,7 @@ class World:
             self.take_in(options.vms)
 
     def take_in(self, options: VmOptions) -> None:
-        """Add VMs to this world, before it begins."""
+        """Enable VMs in this simulated cluster. Must be called before the simulation starts."""
         self.estate = Estate(self, options)
         self.checker = checkers.Checker(self)
 
@@ -324,7 +324,7 @@ class World:
                 self.heap.after(0, partial(moment.call, node))
 
     def wait(self, predicate: Predicate, call: Callable[[NodeId], None]) -> None:
-        """Call `call` once, when `predicate` first returns a node. Other events of the same ms may be handled before."""
+        """Call `call` once, when `predicate` first returns a node. Other events of the same ms may be handled first."""
         self.moments.append(Moment(predicate, call))
 
     # Machines
@@ -341,7 +341,7 @@ class World:
             self.start_daemon(node)
 
     def power_off(self, node: NodeId) -> None:
-        """Cut the power: everything on the node ends at once."""
+        """Cut the power, so that all processes on the node die at once."""
         machine = self.machines[node]
         if machine.powered:
             self.daemon_ends(node, None)
@@ -352,7 +352,7 @@ class World:
             self.changed()
 
     def freeze(self, node: NodeId, frozen: bool) -> None:
-        """Stop the whole machine (a paused virtual machine, a stuck kernel), or let it continue."""
+        """Freeze or unfreeze the whole machine, as with a paused virtual machine or a stuck kernel."""
         self.totem.freeze(node, frozen)
         self.machines[node].frozen = frozen
         if self.estate is not None:
@@ -372,11 +372,11 @@ class World:
         self.connect_later(node)
 
     def _pull(self, machine: Machine) -> None:
-        """Run `corolistener config pull`: install the newest file of all daemons that answer."""
+        """Simulate `corolistener config pull`: install the newest corosync.conf that any reachable daemon has."""
         there = [n for n, daemon in self.daemons.items() if daemon.responsive and self.totem.hears(machine.id, n)]
         for other in sorted(there):
             cluster, text = self.machines[other].disk.load()
-            listed = cluster.node(machine.id) is not None  # the real command refuses an unlisted node, too
+            listed = cluster.node(machine.id) is not None  # the real command also rejects a file that omits this node
             if listed and cluster.id.version > machine.disk.load()[0].id.version and not machine.disk.full:
                 machine.disk.install(cluster.id, text, machine.id)
 
@@ -393,7 +393,7 @@ class World:
         self._disconnected(node)
 
     def kill(self, node: NodeId, other: NodeId) -> None:
-        """End corosync on another member of the ring. Its systemd unit starts it again some seconds later."""
+        """Kill corosync on another member of the ring. Its systemd unit starts it again some seconds later."""
         if node in self.totem.nodes and other in self.totem.nodes[node].ring.nodes and other in self.totem.nodes:
             self.tell(other, f"corosync exits: node {node} has ended it")
             self.stop_corosync(other, clean=False)
@@ -450,7 +450,7 @@ class World:
         self.connect_later(node)
 
     def daemon_ends(self, node: NodeId, reason: Departure | None, only: Daemon | None = None) -> None:
-        """End the daemon process. `reason` is None if its corosync ends at the same time."""
+        """Terminate the daemon process. `reason` is None if its corosync exits at the same time."""
         daemon = self.daemons.get(node)
         if daemon is None or (only is not None and daemon is not only):
             return
