@@ -1,7 +1,7 @@
 """Check the settings, corosync.conf, this machine, corosync and the other nodes for mistakes, before they cause a failure.
 
-Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. Exit status 1 if there
-is an error. All checks run at once, and end after about one second, because a disk or a program may hang.
+Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. The exit status is 1 if
+there is an error. All checks run in parallel and time out after about one second, because a disk or a program may hang.
 """
 
 import argparse
@@ -112,7 +112,7 @@ def _last_good(config: str | None) -> Iterator[Finding]:
 
 
 def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None, list[Finding]]:
-    """Read corosync.conf, and return (document, facts, findings). The document and the facts are each None if unreadable."""
+    """Read corosync.conf, and return (parsed document, extracted values, findings). The first two may be None on errors."""
     topic = "corosync.conf"
     try:
         document = parse(within(end, Versions(path).read), path)
@@ -132,8 +132,10 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
 
 
 def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Wait for the query `asked` until `end`. Return corosync's state (None on failure), and a finding on
-    whether it answers."""
+    """Wait for the corosync query `asked` until the deadline `end`.
+
+    Return corosync's state (None on failure), and a finding that reports whether corosync responds.
+    """
     try:
         ring = asked.result(max(0.0, end - time.monotonic()))
     except TimeoutError:

@@ -1,4 +1,4 @@
-"""The checks of this machine: free space and write access, units of systemd, and whether it is virtual."""
+"""Checks of the local machine: free disk space, write access, systemd units, and whether it is a virtual machine."""
 
 import array
 import contextlib

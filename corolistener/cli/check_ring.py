@@ -1,4 +1,4 @@
-"""The checks of corosync: votes, versions, timers, names, known faults, and the files and clocks of other nodes."""
+"""Checks of corosync: votes, versions, timers, host names, vulnerabilities, and the config and clocks of other nodes."""
 
 import gzip
 import shutil
@@ -30,7 +30,7 @@ CLOCK_S = 2.0
 """Maximum clock difference between nodes in seconds. A smaller difference is normal and harmless."""
 KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.")
 MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-35092": (3, 2, 0)}
-"""Vulnerabilities with which one packet can crash corosync or do more harm, each with the first version that fixes it."""
+"""Maps each corosync vulnerability that a single packet can exploit to the first version that fixes it."""
 CHANGES = Path("/usr/share/doc/corosync/changelog.Debian.gz")
 HOSTS = Path("/etc/hosts")
 ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")

@@ -1,4 +1,4 @@
-"""The security checks: only root may change the files that root reads, runs and writes; ring and migrations are encrypted."""
+"""Security checks: files that root uses must be writable only by root, and ring and migration traffic must be encrypted."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""The checks for nodes with VMs: libvirt, the storage, the hook, and the proofs that this node is down if it is lost."""
+"""Checks for nodes that run VMs: libvirt and its hook, shared storage, the watchdog and fence agents."""
 
 import importlib.util
 import os

@@ -192,7 +192,7 @@ def _pull(args: argparse.Namespace) -> int:
 
 
 def join_token(args: argparse.Namespace) -> str:
-    """The join token that `--token` or `--token-file` names, "" if none was given. Raises ConfigError, RequestRefused."""
+    """Return the join token from `--token` or `--token-file`, or "" without either. Raises ConfigError, RequestRefused."""
     if args.token_file:
         return _token_in(Path(args.token_file))
     if args.token != "-":

@@ -1,5 +1,4 @@
-"""The findings of `check`, and the runner of its checks. All checks run at once, each in its own thread, because any may
-hang."""
+"""Result types and runner for `corolistener check`. Each check runs in its own thread, because any check may hang."""
 
 import dataclasses
 import subprocess
@@ -62,7 +61,7 @@ class Found:
     ring: Ring | None = None
 
     def said(self, key: str) -> object:
-        """Return the value of a key of corosync, None if corosync does not answer or has no such key."""
+        """Return the value of a cmap key, or None if corosync does not respond or the key does not exist."""
         return None if self.ring is None else self.ring.values.get(key)
 
 

@@ -1,5 +1,7 @@
-"""The steps that `init`, `join` and `import` share: find a cluster that is here already, start the units, undo a failed
-attempt, and wait for the result."""
+"""Setup steps shared by `init`, `join` and `import`.
+
+The steps detect an existing cluster, start the systemd units, roll back a failed attempt, and wait for the result.
+"""
 
 import argparse
 import json
@@ -75,7 +77,7 @@ def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | 
 
 
 def _with_values(text: str, values: Mapping[tuple[str, str], Any]) -> str:
-    """Return the shipped settings with these values in place of the lines `#key = ...`."""
+    """Fill `values` into the settings template `text`, replacing the commented-out `#key = ...` lines."""
     for (table, key), value in values.items():
         pattern = re.compile(rf"(^\[{table}\]\n(?:(?!\[).*\n)*?)#{key} = .*$", re.MULTILINE)
         line = f"{key} = {json.dumps(value, ensure_ascii=False)}"
@@ -114,7 +116,7 @@ def set_up(args: argparse.Namespace, found: Settings) -> bool:
 
 
 def cluster_here(conf: Path) -> Facts | None:
-    """Return the facts of corosync.conf; None if the file is missing or is the distribution's default. Raises ConfigError."""
+    """Read the local corosync.conf. Return None if it is missing or is the distribution's default. Raises ConfigError."""
     try:
         facts = read_facts(parse(Versions(conf).read(), str(conf)))
     except MissingError:
@@ -171,7 +173,7 @@ def terminal() -> bool:
 
 
 def vms_plan() -> list[str]:
-    """Return one line for each step that `carry_out` does only on a machine with VMs to manage."""
+    """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
         f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",

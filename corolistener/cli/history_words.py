@@ -1,4 +1,4 @@
-"""Formats past events for people. `why` and `incident` share these functions."""
+"""Formats past events as human-readable text for the `why` and `incident` commands."""
 
 from collections.abc import Iterator
 from datetime import datetime

@@ -106,7 +106,7 @@ def _run(args: argparse.Namespace) -> int:
         print(*(f"  {name}={shlex.quote(value)}" for name, value in variables.items()), sep="\n")
         print(f"standard input: {stdin}", end="")
         return 0
-    # Run the hook directly, not through the effect, so that the operator sees its output at once and can use Ctrl-C.
+    # Run the hook directly, bypassing effects/service, so that the operator sees live output and can use Ctrl-C.
     words, environment = (hook.program, verb), programs.ENVIRONMENT | variables
     try:
         code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode

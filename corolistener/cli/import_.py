@@ -1,6 +1,6 @@
 """Set up corolistener on the existing corosync cluster of this machine, and show how to set up the other nodes.
 
-corosync goes on running. When corolistener runs on all nodes, corosync.conf is corrected on all of them in one transaction.
+corosync keeps running. Once corolistener runs on all nodes, corosync.conf is adapted on all of them in one transaction.
 """
 
 import argparse
@@ -80,7 +80,7 @@ def arrived(status: dict[str, Any], others: bool) -> Seen:
 
 
 def _cluster(conf: Path) -> tuple[Facts, NodeId]:
-    """Return the facts of corosync.conf and this machine's node id. Raises RequestRefused if the machine is in no cluster."""
+    """Return the values from corosync.conf and the local node id. Raises RequestRefused if this machine is in no cluster."""
     facts = founding.cluster_here(conf)
     if facts is None:
         raise RequestRefused("no-cluster", f"{conf} names no cluster to take over: `corolistener init` makes a new one")
@@ -95,7 +95,7 @@ def _imported(conf: Path, me: NodeId) -> tuple[Document, list[str]]:
 
 
 def _status(args: argparse.Namespace) -> dict[str, Any] | None:
-    """Return the status of the daemon here, None if it does not run."""
+    """Return the status of the local daemon, or None if the daemon is not running."""
     with contextlib.suppress(ClientError), ask.reader(args.config) as daemon:
         return daemon.status()
     return None

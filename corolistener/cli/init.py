@@ -102,7 +102,7 @@ def _finish(args: argparse.Namespace, facts: Facts) -> int:
     return 0
 
 
-# -- the answers
+# -- collecting the user's answers
 
 
 def _wanted(args: argparse.Namespace) -> Wanted:
@@ -195,7 +195,7 @@ def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
     return {("cloud", "ip"): ip, ("cloud", "device"): device, ("cloud", "mask"): str(interface.network.prefixlen)}
 
 
-# -- the files
+# -- writing the configuration files
 
 
 def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, new_settings: bool, found: Settings) -> Sequence[str]:

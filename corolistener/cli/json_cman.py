@@ -1,4 +1,4 @@
-"""The part of the catalogue of JSON keys (cli/json_keys) about the verbs that replace cman_tool."""
+"""Documents the JSON keys of the commands that replace cman_tool. cli/json_keys includes these entries."""
 
 from corolistener.cli import render
 from corolistener.cli.json_types import ARRAY, OBJECT, Key, Keys, Output

@@ -1,7 +1,7 @@
-"""The keys of every `--json` output, and so of the daemon's answers to `status`, `vms` and `plan`.
+"""Documents the keys of every `--json` output. The daemon's answers to `status`, `vms` and `plan` use the same keys.
 
-The manual page corolistener-json(7) is made from here (cli/json_page). tests/cli/test_json_keys.py compares the keys and their
-types with real outputs.
+cli/json_page generates the manual page corolistener-json(7) from this module. tests/cli/test_json_keys.py checks the keys and
+their types against real output.
 """
 
 from corolistener.cli import json_cman, render, vm_words

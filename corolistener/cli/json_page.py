@@ -1,6 +1,7 @@
-"""Writes the manual page corolistener-json(7) from the catalogue of JSON keys.
+"""Generates the manual page corolistener-json(7) from the catalogue of JSON keys.
 
-`python -m corolistener.cli.json_page` writes it again."""
+Run `python -m corolistener.cli.json_page` to regenerate the page.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The form of the entries in the catalogue of JSON keys (cli/json_keys)."""
+"""Data types for the entries in the catalogue of JSON keys (cli/json_keys)."""
 
 from collections.abc import Mapping
 from typing import NamedTuple

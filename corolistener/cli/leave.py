@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def objection(daemon: Client, status: dict[str, Any]) -> str:
-    """Return why this node must stay, and what to do; "" if it may leave. Raises ClientError, RequestRefused."""
+    """Return a message if this node must not leave the cluster now, else "". Raises ClientError, RequestRefused."""
     me = status["node"]["id"]
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
@@ -177,7 +177,7 @@ def _shut_down(args: argparse.Namespace) -> bool:
 
 
 def _stopped(args: argparse.Namespace) -> Seen:
-    """Check whether corolistener and corosync have ended here."""
+    """Check whether corolistener and corosync have exited on this node."""
     with contextlib.suppress(ClientError), ask.reader(args.config):
         return Seen("corolistener is ending")
     try:

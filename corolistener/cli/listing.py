@@ -1,8 +1,8 @@
 """`corolistener -l`: lists the nodes, the master and the priorities. Must be as fast as corosync's own tools.
 
-Imports are most of the cost. So the ordinary case needs only `_socket`, the C part of the standard library's `socket`, because
-the daemon sends the finished table. Everything else is imported where it is needed: with --json, in a panic, without a quorum,
-and without a daemon, when corosync is asked.
+Python imports dominate the run time. The daemon therefore sends a preformatted table, and the common case imports only
+`_socket`, the C part of the standard `socket` module. Other modules are imported on demand: for --json, during a panic, without
+quorum, and to query corosync if no daemon is running.
 """
 
 import posix
@@ -57,7 +57,7 @@ def run(as_json: bool, config: str | None) -> int:
         return 78 if isinstance(error, ConfigError) else 1
     try:
         print(text, end="", flush=True)
-    except BrokenPipeError:  # the reader of the pipe has ended
+    except BrokenPipeError:  # the process that reads our output has closed the pipe
         discard_output()
     except OSError as error:
         discard_output()
@@ -137,7 +137,7 @@ def _made_here(directory: str, as_json: bool) -> str:
 
 
 def _status(directory: str) -> "Row":
-    """The daemon's status, or a status with the same keys from corosync. Raises CorolistenerError if neither can be reached."""
+    """Return the daemon's status, falling back to corosync's data. Raises CorolistenerError if neither can be reached."""
     import os
 
     try:

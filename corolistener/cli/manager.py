@@ -1,4 +1,4 @@
-"""The work of the hooks that talk to both the manager and the daemon. Their files in vmmgr_hooks/ only call this module."""
+"""Implements the hooks that talk to both VMmanager and the daemon. Their scripts in vmmgr_hooks/ are thin wrappers."""
 
 import argparse
 import json
@@ -18,7 +18,7 @@ from corolistener.errors import ConfigError, RequestRefused
 
 MGRCTL_S = 30
 TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
-"""Codes of refusals after which a retry may succeed."""
+"""Error codes that indicate a temporary failure, so that a retry may succeed."""
 WAITING = ("manager", "no-room")
 """The `why` codes of a VM that waits for a new node after its old node was proven to run nothing."""
 VALUES = {

@@ -1,4 +1,7 @@
-"""Finds the directory of the daemon's sockets for `-l`, without a TOML parser, which would take a third of the time."""
+"""Finds the daemon's socket directory for `corolistener -l`.
+
+It avoids the TOML parser, which would account for a third of the command's run time.
+"""
 
 from corolistener.errors import ConfigError
 

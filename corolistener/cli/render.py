@@ -1,4 +1,4 @@
-"""Texts for people: the meaning of codes. Only this module turns a code into a sentence."""
+"""Translates the daemon's status and reason codes into human-readable text."""
 
 import os
 import sys
@@ -92,7 +92,7 @@ OWED = {
     "manager": "the manager has not chosen a node for it yet ([service] relocate): `vm start --on NODE` does, too",
     "soon": "it is being placed",
 }
-"""Why a VM that should run does not run (core/status/vms)."""
+"""The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vms)."""
 CLOSED = {
     "left": "it is not here",
     "no-quorum": "this node has no quorum",
@@ -117,7 +117,7 @@ AWAITS = {
     "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
-"""The conditions that end the state `disallowed` (core/status/roster)."""
+"""The text for each condition that a disallowed node can be waiting for (core/status/roster)."""
 RED, GREEN, YELLOW = 31, 32, 33
 
 
@@ -209,14 +209,14 @@ class Progress:
 
 
 def done(answer: dict[str, Any]) -> str:
-    """Return the last line of a successful transaction."""
+    """Return the final message for a successful change of corosync.conf."""
     version_, stored, of = (answer.get(key) for key in ("version", "stored", "of"))
     members = f", stored by {stored} of {of} members" if of else ""
     return f"version {version_} is in force{members}"
 
 
 def narrow(answer: dict[str, Any]) -> str:
-    """Return a warning if, after a transaction, the loss of one more vote would end the quorum; else ""."""
+    """Return a warning if the changed cluster would lose quorum by losing one more vote; else ""."""
     if "needed" not in answer:
         return ""
     return (

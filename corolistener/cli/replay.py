@@ -67,7 +67,7 @@ def _block(entry: Entry, decided: tuple[Action, ...], before: int | None) -> Ite
 
 
 def shown(value: Any) -> str:
-    """Format a value as one line for people. Fields with default values are omitted; bytes and hashes are shortened."""
+    """Format a value as one human-readable line. Fields with default values are omitted; bytes and hashes are shortened."""
     match value:
         case Enum():
             return str(value.value)

@@ -1,8 +1,8 @@
 """Simulate a cluster in virtual time, and show what its nodes log and do. The run follows a scenario file or a random seed.
 
-The engine and the decisions are those of the daemon. corosync, disks and programs are simulated, so this needs neither root nor
-corosync, and changes nothing on this machine. Exit status 1: an expectation of the story or a safety rule of the program does
-not hold.
+The simulation runs the daemon's real engine and decision code. corosync, disks and programs are simulated, so it needs neither
+root nor corosync, and changes nothing on this machine. The exit status is 1 if the output differs from what the scenario
+expects, or if a safety rule is violated.
 """
 
 import argparse
@@ -111,7 +111,7 @@ def _hours(text: str) -> float:
 
 
 class _Text:
-    """Prints the timeline for people: virtual time in seconds, the node, and its log entry or action."""
+    """Prints a human-readable timeline. Each line shows the virtual time in seconds, the node, and a log entry or action."""
 
     def __init__(self, shown: Callable[[str], str]) -> None:
         self.shown = shown

@@ -42,7 +42,7 @@ def fetch(daemon: Client) -> dict[str, Any]:
 
 
 def lines(status: dict[str, Any]) -> Iterator[str]:
-    """Yield the status for people: one line per fact, then one line per node."""
+    """Yield the human-readable status: labelled lines about this node, followed by a table of all nodes."""
     if first := render.first_lines(status):
         yield from (*first, "")
     for label, text in facts(status):
@@ -52,7 +52,7 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
 
 
 def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield (label, text) for the facts about this node. Some facts appear only if they are not normal."""
+    """Yield (label, text) for each status line about this node. Some lines appear only if there is a problem."""
     node, lease = status["node"], status["lease"]
     yield "version", _version(status)
     if status.get("held_back_by"):
@@ -175,8 +175,7 @@ def _ledger(ledger: dict[str, Any]) -> str:
 def _owed(debt: dict[str, Any], quorate: bool) -> str:
     """Describe the VMs that a lost node may still run.
 
-    If the local node has no quorum, the text calls the lost node unreachable instead of gone, because the local node is itself
-    cut off.
+    If the local node has no quorum, it is itself cut off, so the text describes the other node only as unreachable.
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key

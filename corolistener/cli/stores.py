@@ -1,4 +1,4 @@
-"""Access to the stores of this node and of the other nodes, for the verbs that ask about the past. Needs no daemon here."""
+"""Reads the event history of this node and of the other nodes. Works without a local daemon."""
 
 import re
 from collections.abc import Callable

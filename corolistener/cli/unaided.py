@@ -1,7 +1,7 @@
-"""Gets a status of the nodes from corosync alone, for `-l` on a node without a daemon.
+"""Reads the node status directly from corosync, for `corolistener -l` on a node without a running daemon.
 
-Each key of cmap is a separate request to corosync and takes as long as a hundred lines of Python, so only the necessary keys
-are read. The quorum service returns the members and the quorum in one answer.
+Only the necessary cmap keys are read, because each key costs a round trip to corosync (about as much time as running a hundred
+lines of Python). The quorum service returns the members and the quorum state in a single response.
 """
 
 from __future__ import annotations

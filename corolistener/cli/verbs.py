@@ -1,7 +1,7 @@
-"""Parses the command line: the list of verbs, and the errors for unknown words.
+"""Parses the command line, dispatches to the subcommands (verbs), and reports unknown arguments.
 
-An error is one line on stderr. Exit status: 0 done, 1 refused or failed, 2 invalid command line, 3 not done within the timeout,
-78 (EX_CONFIG) a file of the administrator cannot be used.
+Each error is printed as one line on stderr. Exit status: 0 success, 1 refused or failed, 2 invalid command line, 3 timeout, 78
+(EX_CONFIG) unusable configuration or input file.
 """
 
 import argparse
@@ -286,7 +286,7 @@ def guarded(verb: Callable[[], int]) -> int:
     except CorolistenerError as error:
         complain(error)
         return 1
-    except BrokenPipeError:  # the reader of the pipe has ended
+    except BrokenPipeError:  # the process that reads our output has closed the pipe
         listing.discard_output()
         return 1
     except OSError as error:

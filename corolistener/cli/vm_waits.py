@@ -1,4 +1,4 @@
-"""Decides when an operation on VMs has ended. cli/waiting calls these objects with each poll."""
+"""Detects when a VM operation has finished. cli/waiting calls these watchers on every poll."""
 
 from collections import Counter
 from typing import Any
@@ -11,8 +11,10 @@ Frame = dict[str, Any]
 MOVES_MOST = 2
 """`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
-"""Number of consecutive polls in which a VM must be given up or unable to move before the wait fails. One poll is not enough,
-because the master may still place the VM on another node."""
+"""The wait fails once this many consecutive polls report that a VM cannot be started or moved.
+
+One poll is not enough, because the master may still place the VM on another node.
+"""
 OBSTACLES_MOST = 3
 """Maximum number of VMs for which `drain` shows why they cannot move."""
 UNBEGUN = 40
@@ -62,7 +64,7 @@ class Starting(Vm):
 
 
 class Stopping(Vm):
-    """Waits until the VM has no instance and should not run."""
+    """Waits until the VM is marked as off and no node has an instance of it."""
 
     def judge(self, vm: Frame) -> Seen | None:
         if not vm["on"] and not vm["copies"]:

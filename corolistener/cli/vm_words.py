@@ -1,4 +1,4 @@
-"""Describes VMs and their nodes in text for people. `render` has the words for the codes."""
+"""Formats VMs and their nodes as human-readable text. The texts for status codes are in `render`."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any

@@ -1,6 +1,6 @@
-"""Lets verbs wait for the end of long operations. They poll the daemon and show changes.
+"""Lets a command wait for a long-running operation by polling the daemon and printing the progress.
 
-The cluster does the work. If a verb stops waiting, the operation continues.
+The operation runs in the cluster, so it continues even if the command stops waiting.
 """
 
 import argparse
@@ -72,7 +72,7 @@ def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
 
 
 def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
-    """Poll like `wait`, but without a session with the daemon. An exception from `look` ends the verb."""
+    """Poll like `wait`, but without opening a session with the daemon. Exceptions from `look` propagate to the caller."""
     ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("it is begun")
     try:
         while True:

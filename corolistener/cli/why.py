@@ -1,6 +1,8 @@
 """Explain the choice of master, the placement of a VM or the state of a node, and what would change the decision.
 
-The answers come from the daemon's own rules. The store keeps them whenever they change, for --at."""
+The explanations are computed by the daemon's own rules. Each change is saved in the event history, so that --at can explain a
+past state.
+"""
 
 import argparse
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Reads the facts of a past time and the last decisions from the stores, for `why`."""
+"""Reads past cluster states and recent decisions from the event history, for `corolistener why`."""
 
 from collections.abc import Iterator
 from datetime import datetime

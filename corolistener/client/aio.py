@@ -42,7 +42,7 @@ async def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE
 
 async def _connected(link: Link) -> Client:
     end = time.monotonic() + link.timeout_s
-    while not link.connect(end):  # noqa: ASYNC110 - the kernel does not report room in a listener's queue
+    while not link.connect(end):  # noqa: ASYNC110 - the kernel has no event for free space in a listen backlog
         await asyncio.sleep(AGAIN_S)
     return Client(link)
 

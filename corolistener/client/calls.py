@@ -70,7 +70,7 @@ def _id(link: Link, which: int | str) -> Steps[int]:
 def request(
     self: Link, verb: str, args: dict[str, Any] | None = None, on_progress: Callable[[dict[str, Any]], None] | None = None
 ) -> Steps[dict[str, Any]]:
-    """Send any request of wire.control.frames, and return its answer. `on_progress` gets each progress report."""
+    """Send a raw request (see wire.control.frames) and return the answer. Calls `on_progress` for each progress report."""
     return _ask(self, verb, args or {}, 0, on_progress)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace  # dataclasses and typing take longer to import than a request takes
+from types import SimpleNamespace  # importing dataclasses and typing would take longer than a request to the daemon
 
 
 class Info(SimpleNamespace):

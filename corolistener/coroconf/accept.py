@@ -108,7 +108,7 @@ RULES: dict[str, dict[str, Check]] = {
     "resources.process": {},
     "resources.process.memory_used": {},
 }
-"""The sections that have rules, and the checks of their keys."""
+"""Maps each corosync.conf section that has validation rules to the validators for its keys."""
 
 ANYWHERE_INSIDE: dict[str, dict[str, Check]] = {
     "nodelist.node": _keys(U32, "nodeid quorum_votes"),

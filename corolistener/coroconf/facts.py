@@ -76,7 +76,7 @@ class Facts(NamedTuple):
 
 
 def read_facts(document: Document) -> Facts:
-    """The facts of a parsed file, with nodes in file order. Raises ConfigError with the line number of an invalid value."""
+    """Extract the values that corolistener needs, with nodes in file order. Raises ConfigError for an invalid line."""
     nodes = _nodes(document)
     return Facts(
         cluster_name=document.get("totem.cluster_name") or "",
@@ -120,7 +120,7 @@ def _nodes(document: Document) -> tuple[NodeFacts, ...]:
 
 
 def read_node(document: Document, section: Section) -> NodeFacts:
-    """The facts of one `node { }`. Raises ConfigError for a missing nodeid, an invalid value or a nested section."""
+    """Read one `node { }` section. Raises ConfigError for a missing nodeid, an invalid value or a nested section."""
     if section.subsections:
         # corosync 3.1.7 reads the nested keys as keys of the node, and the inner closing brace as the end of the node.
         raise document.refuse(section.subsections[0].line, "a section inside a node")

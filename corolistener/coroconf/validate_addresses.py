@@ -15,7 +15,7 @@ family for host names."""
 
 
 def address_problems(document: Document, nodes: tuple[Section, ...]) -> list[Problem]:
-    """The problems of all ring addresses, of every node."""
+    """Return the problems found in the ring addresses of all nodes."""
     found = [problem for node in nodes for entry in node.entries for problem in _address(entry)]
     return [*found, *_loopback(nodes), *_twice(nodes), *_families(document, nodes)]
 

@@ -24,7 +24,7 @@ Link = Mapping[str, Entry]
 
 
 def link_problems(document: Document, transport: str) -> list[Problem]:
-    """The problems of the interface sections with this transport."""
+    """Return the problems found in the totem.interface sections, given the configured transport."""
     interfaces = document.sections("totem.interface")
     found = [*_numbers(interfaces)]
     for section in interfaces:

@@ -28,7 +28,7 @@ AT_THE_TOP = {
 
 
 def logging_problems(document: Document) -> Iterator[Problem]:
-    """Report the values of logging with which corosync would not start."""
+    """Report logging values that would prevent corosync from starting."""
     for section in document.sections("logging"):
         yield from _words(section, AT_THE_TOP)
     for section in document.sections("logging.logger_subsys"):

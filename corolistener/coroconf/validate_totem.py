@@ -25,7 +25,7 @@ PING_STEADY_MS = 500
 
 
 def totem_problems(document: Document) -> list[Problem]:
-    """The problems of totem and of its interface sections."""
+    """Return the problems found in the totem section and its interface subsections."""
     transport = document.get("totem.transport") or "knet"
     found = [*_version(document), *_transport(document, transport), *_crypto(document, transport)]
     return [*found, *_timers(document, transport), *link_problems(document, transport)]

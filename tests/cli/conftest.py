@@ -1,4 +1,4 @@
-"""Fixtures: a command line, and a daemon that answers it."""
+"""Fixtures that run CLI commands against a fake daemon."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,7 +11,7 @@ from corolistener.cli import main
 
 
 class Typed(NamedTuple):
-    """The result of a command line."""
+    """The exit status and output of a CLI command."""
 
     status: int
     out: str
@@ -23,7 +23,7 @@ Type = Callable[..., Typed]
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """A machine's files: settings whose paths are in the test's own directory."""
+    """Return a temporary directory with a settings file whose paths point into that directory."""
     (tmp_path / "vmmgr.conf").touch()
     lines = [
         "[cluster]",
@@ -55,7 +55,7 @@ def typed(root: Path, capfd: pytest.CaptureFixture[str]) -> Type:
 
 @pytest.fixture
 def daemon(root: Path) -> Iterator[Told]:
-    """A daemon for that machine: a real server with scripted answers."""
+    """Run a fake daemon: the real control server with scripted answers."""
     told = Told()
     with serving(str(root / "run"), told):
         yield told

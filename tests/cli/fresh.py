@@ -1,4 +1,4 @@
-"""A machine on which only the packages are installed, in the test's own directory."""
+"""Simulates a freshly installed, unconfigured machine in a temporary directory."""
 
 import socket
 from pathlib import Path

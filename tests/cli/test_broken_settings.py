@@ -1,4 +1,4 @@
-"""A settings file that cannot be used does not keep people from the daemon, which runs on."""
+"""Commands can still reach the running daemon when the settings file is invalid."""
 
 from pathlib import Path
 

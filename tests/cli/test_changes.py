@@ -38,7 +38,7 @@ def test_a_change_that_leaves_votes_to_spare_is_no_reason_for_a_warning(typed: T
 
 
 def _pushed(typed: Type, scene: Scene, root: Path, old: bytes = b"totem {", new: bytes = b"totem {\ntoken: 3000") -> Typed:
-    """Push the present file with `new` in place of `old`."""
+    """Replace `old` with `new` in the current corosync.conf, and push the result."""
     (root / "new.conf").write_bytes(scene.teller.w.machines[scene.node.me].disk.text.replace(old, new, 1))
     return typed("config", "push", str(root / "new.conf"))
 

@@ -1,4 +1,4 @@
-"""`check`: what counts as an error, and that all errors are reported."""
+"""Tests which problems `check` treats as errors, and that it reports all of them."""
 
 import json
 import os
@@ -58,7 +58,7 @@ def members(*versions: int) -> dict[str, object]:
 
 
 def found(settings: Settings | None = None, cmap: dict[str, object] | None = None, conf: str = CONF) -> Found:
-    """Return the input of a check. `cmap`: what corosync says, None if it does not answer."""
+    """Build the input for a check. `cmap` holds corosync's cmap values, or None if corosync does not respond."""
     document = parse(conf.encode())
     return Found(settings or Settings(), document, read_facts(document), None if cmap is None else Ring(cmap))
 
@@ -84,7 +84,7 @@ def test_json_has_the_same_lines(typed: Type, root: Path) -> None:
 
 
 def test_corosync_conf_is_judged_line_by_line(typed: Type, root: Path) -> None:
-    """The original sample, with the lines that corosync 3 refuses or ignores."""
+    """The file contains lines from the original wiki sample that corosync 3 rejects or ignores."""
     (root / "corosync.conf").write_text(
         "totem {\n\tinterface {\n\t\tbindnetaddr: 10.0.0.1\n\t}\n}\n" + CONF[CONF.index("nodelist") :]
     )
@@ -147,7 +147,7 @@ def test_who_has_left_does_not_count() -> None:
 
 
 def test_the_sums_with_corosyncs_timers() -> None:
-    # The example of safety.md.
+    # These values come from the example in safety.md.
     cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980}
     texts = [finding.text for finding in check_ring.times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")
@@ -286,7 +286,7 @@ def test_vms_and_what_a_lost_node_is_believed_by(tmp_path: Path) -> None:
 
 
 def test_a_hypervisor_that_does_not_answer_and_a_watchdog_that_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check_vms, "PATIENCE_S", 60)  # a busy machine may need long to import libvirt
+    monkeypatch.setattr(check_vms, "PATIENCE_S", 60)  # importing libvirt can be slow on a busy machine
     told = [(each.level, each.text) for each in looked(vms("test:///nowhere.xml", watchdog_device="/nowhere"))]
     assert any(level == "error" and text.startswith("test:///nowhere.xml: ") for level, text in told)
     assert any(level == "warning" and text.startswith("no watchdog") for level, text in told)

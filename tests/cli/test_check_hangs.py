@@ -1,4 +1,4 @@
-"""`check` when what it asks hangs: everything else is still checked, and each line says what gives no answer."""
+"""If a component hangs, `check` names that component in its output and still runs all other checks."""
 
 import socket
 import threading
@@ -20,14 +20,14 @@ LIMIT_S = 60.0
 
 @pytest.fixture
 def over() -> Iterator[threading.Event]:
-    """What hangs waits for this event, which comes when the test has ended."""
+    """Return an event that is set at teardown. Fakes wait for it to simulate a hang."""
     event = threading.Event()
     yield event
     event.set()
 
 
 def test_one_check_that_hangs_holds_up_no_other(over: threading.Event) -> None:
-    together = threading.Barrier(3, timeout=LIMIT_S)  # nobody ends before all have begun
+    together = threading.Barrier(3, timeout=LIMIT_S)  # no check can finish until all three have started
 
     def look(there: Found) -> Iterator[Finding]:
         together.wait()
@@ -60,7 +60,7 @@ def test_one_check_that_hangs_holds_up_no_other(over: threading.Event) -> None:
 
 
 def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
-    """corosync, the daemon, the name server and systemd: each has its line, and the checks of this machine are all there."""
+    """corosync, the daemon, DNS and systemd all hang. Each timeout is reported, and the local checks still run."""
 
     def hang(*_: Any, **__: Any) -> Any:
         over.wait(LIMIT_S)

@@ -1,4 +1,4 @@
-"""`check`: room and write access, protected files, and the units that systemd has loaded."""
+"""Tests `check` for free disk space, write access, write-protected files and systemd units."""
 
 import os
 import subprocess

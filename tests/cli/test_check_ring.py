@@ -1,4 +1,4 @@
-"""`check`: votes, known faults of corosync, names that only a name server knows, and clocks of other nodes."""
+"""Tests `check` for votes, corosync vulnerabilities, host names that depend on DNS, and clock skew between nodes."""
 
 import gzip
 import socket
@@ -105,7 +105,7 @@ def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest
 
 
 def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Clocks that differ, and a node with another key."""
+    """`check` reports clock skew, and a node that uses a different key."""
 
     def answered(node: int, ahead_s: float) -> Answered:
         return Answered(f"10.0.0.{node}", NodeId(node), ConfigId(3, "a"), b"", None, (), ahead_s)

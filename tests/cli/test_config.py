@@ -116,7 +116,7 @@ def test_diff_without_a_kept_version(typed: Type, root: Path) -> None:
 
 
 def garble(path: Path, content: bytes | None) -> None:
-    """Replace the file by these bytes; by nothing for None."""
+    """Replace the file's content with `content`, or delete the file if `content` is None."""
     path.unlink()
     if content is not None:
         path.write_bytes(content)
@@ -269,7 +269,7 @@ def test_pull_where_nobody_listens(typed: Type, versions: Path, root: Path) -> N
 
 
 def test_node_list(typed: Type, versions: Path) -> None:
-    """Without a daemon, the file is shown."""
+    """Without a daemon, `node list` shows the nodes from corosync.conf."""
     done = typed("node", "list")
     assert (done.status, done.out.splitlines()) == (
         0,

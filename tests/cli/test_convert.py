@@ -1,4 +1,7 @@
-"""`convert`: what a cluster.conf becomes, and what is named instead. tests/lab/test_votes.py starts nodes with the result."""
+"""Tests how `convert` translates a cluster.conf and reports unsupported parts.
+
+tests/lab/test_votes.py starts real nodes with the converted files.
+"""
 
 import json
 from pathlib import Path
@@ -30,7 +33,10 @@ def test_nodes_links_totem_and_logging_are_carried_over(typed: Type) -> None:
 
 
 def test_only_methods_that_switch_a_node_off_with_one_call_become_agents(typed: Type, root: Path) -> None:
-    """Agents are alternatives. With two power supplies, the success of one of them would be a false proof."""
+    """A fence method with two power supplies must not be converted to two agents.
+
+    One successful agent counts as proof that the node is off, but the node would still run on its second power supply.
+    """
     (root / "new.toml").write_text(typed("convert", str(EXAMPLE), "--only", "settings").out)
     found = settings.load(str(root / "new.toml"))
     assert (found.control.shutdown_timeout_ms, found.fencing.start_grace_s) == (7000, 20)

@@ -131,13 +131,13 @@ def test_while_the_server_is_away_the_events_that_wait_for_it_are_shown(
     done = typed("events")
     assert (done.status, done.out.count("\n"), done.err.count("\n")) == (1, 3, 1)
     assert "these are the events of this node that wait for it" in done.err
-    monkeypatch.setitem(sys.modules, "psycopg2", None)  # it is not installed
+    monkeypatch.setitem(sys.modules, "psycopg2", None)  # simulate that psycopg2 is not installed
     assert "install python3-psycopg2; these are the events" in typed("events").err
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to be another user")
 def test_another_user_is_refused_in_one_line(tmp_path: Path) -> None:
-    """Everything is imported before, because this user may not be able to read the program either."""
+    """The script first runs as root to import all modules, because the unprivileged user may be unable to read them."""
     script = "import os, sys; from corolistener.cli import main\nmain(sys.argv[1:])\nos.setgroups([]); os.setgid(65534)\n"
     script += "os.setuid(65534); sys.exit(main(sys.argv[1:]))"
     with tempfile.TemporaryDirectory() as directory:

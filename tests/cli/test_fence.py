@@ -29,7 +29,7 @@ nodelist {
 
 @pytest.fixture
 def agent(root: Path) -> str:
-    """An agent that exits with its option `say`, and does nothing else. It serves node 4 and knows a password."""
+    """Configure a fake fence agent for node 4, with a password. The option `say` sets the agent's exit status."""
     (root / "corosync.conf").write_text(CONF)
     path = root / "agent"
     path.write_text("#!/bin/sh\nwhile IFS== read -r key value; do\n  eval \"$key='$value'\"\ndone\n")

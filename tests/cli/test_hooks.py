@@ -45,14 +45,14 @@ def libvirt(root: Path) -> Path:
 
 @pytest.fixture
 def hook(typed: Type, libvirt: Path, root: Path) -> Path:
-    """The installed hook, and a list with one VM."""
+    """Install the libvirt hook, and write a list of managed VMs with one entry."""
     assert typed("hooks", "install", "--directory", str(libvirt)).status == 0
     keep(str(root / "st ate"), [WEB])
     return libvirt / "qemu.d/corolistener"
 
 
 def xml(uuid: str = "", devices: str = "", metadata: str = "") -> str:
-    """Return a domain as libvirt passes it, longer than the buffer of a pipe."""
+    """Return domain XML like libvirt passes to the hook, padded to exceed the pipe buffer."""
     return f"<domain><uuid>{uuid}</uuid><metadata>{metadata}</metadata>{devices}{' ' * 200_000}</domain>"
 
 
@@ -123,7 +123,7 @@ def test_a_vm_in_nobodys_care_is_not_touched(hook: Path, daemon: Told, name: str
 
 @pytest.mark.parametrize("operation", ["start", "started", "stopped", "release", "reconnect", "attach", "new in libvirt 99"])
 def test_nothing_else_is_ever_refused(hook: Path, operation: str) -> None:
-    """A hook that fails in `reconnect` would end a running VM."""
+    """libvirt would kill a running VM if the hook failed during `reconnect`."""
     assert called(hook, WEB, operation, "begin", "-") == (0, "")
 
 
@@ -149,7 +149,7 @@ def test_the_daemon_lists_the_disks_that_the_hook_looks_for() -> None:
     assert writable(b"") == ()
 
 
-# -- no list
+# -- the list of managed VMs is missing or unusable
 
 
 LABELS = ["<c:copy xmlns:c='urn:corolistener:copy:1' generation='3'/>", "<c:vm xmlns:c='urn:corolistener:vm:1' manage='yes'/>"]
@@ -182,7 +182,7 @@ def test_without_a_list_and_a_daemon_nothing_starts_on_a_node_with_a_ledger(hook
 
 
 def test_a_host_on_which_corolistener_is_not_set_up_is_left_alone(hook: Path, root: Path) -> None:
-    """For example, it was removed, but its hook and its state directory remained."""
+    """This happens if corolistener was uninstalled but its hook and state directory were left behind."""
     (root / "st ate" / NAME).unlink()
     (root / "st ate/ledger.sqlite").touch()
     (root / "corolistener.toml").unlink()
@@ -246,7 +246,7 @@ def test_install_and_status(typed: Type, libvirt: Path) -> None:
 
 
 def test_vmmanagers_scripts_find_the_program(typed: Type, libvirt: Path, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is linked where they call it. Another program there stays."""
+    """`hooks install` symlinks corolistener into VMmanager's sbin directory, but never replaces another program there."""
     place, program = root / "mgr5/sbin/corolistener", Path(sys.executable).with_name("corolistener")
     monkeypatch.setattr(hooks, "VMMANAGER", str(place.parent))
     words = ("hooks", "install", "--directory", str(libvirt))
@@ -302,7 +302,7 @@ def test_it_is_written_in_the_shell_of_every_system(hook: Path) -> None:
     assert shells
 
 
-# -- the list
+# -- the list of managed VMs
 
 
 def test_the_list_is_written_whole(tmp_path: Path) -> None:

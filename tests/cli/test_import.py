@@ -1,4 +1,4 @@
-"""`import`: what it writes and changes, what it refuses, and how `join` follows on the other nodes."""
+"""Tests the files that `import` changes, the cases that it rejects, and the subsequent `join` on the other nodes."""
 
 import base64
 import io
@@ -23,7 +23,7 @@ __all__ = ["member"]
 
 @pytest.fixture(autouse=True)
 def running(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A machine whose corosync.conf somebody has written by hand, for two nodes."""
+    """Set up a machine with a hand-written corosync.conf for two nodes."""
     prepare(root, monkeypatch)
     monkeypatch.setattr(rivals, "PROXMOX", root / "resources.cfg")
     monkeypatch.setattr(import_, "PROXMOX", root / "pve.conf")
@@ -54,7 +54,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path)
 
 
 def test_the_file_is_changed_when_the_daemons_of_all_nodes_run(typed: Type, root: Path, daemon: Told) -> None:
-    """The daemon of this node runs already, as after an import that has stopped waiting."""
+    """The local daemon is already running, as it would be after an earlier `import` timed out."""
     pushed = list[bytes]()
 
     async def answer(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
@@ -88,7 +88,7 @@ def test_the_others_are_told_how_to_follow(typed: Type, root: Path, daemon: Told
 
 
 def test_what_was_written_is_undone_if_a_step_fails(typed: Type, root: Path) -> None:
-    """Everybody may write where the key is made, so the daemon would refuse the key."""
+    """The key's directory is world-writable, so the daemon would reject the key."""
     settings, shared = root / "corolistener.toml", root / "shared"
     shared.mkdir()
     shared.chmod(0o777)
@@ -119,7 +119,7 @@ def test_what_would_harm_is_refused(typed: Type, root: Path) -> None:
 
 
 def test_an_address_that_pacemaker_holds_is_named(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This process has the name of Pacemaker's."""
+    """The test process stands in for the running Pacemaker daemon."""
     monkeypatch.setattr(rivals, "PACEMAKER", root / "cib.xml")
     monkeypatch.setattr(rivals, "DAEMON", Path("/proc/self/comm").read_text().strip())
     given = '<instance_attributes><nvpair name="ip" value="192.0.2.10"/></instance_attributes>'
@@ -132,7 +132,7 @@ def test_an_address_that_pacemaker_holds_is_named(typed: Type, root: Path, monke
 def test_another_node_follows_with_join(
     typed: Type, root: Path, member: Member, daemon: Told, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It gets the key and the settings. Its corosync.conf is that of the member, so it stays."""
+    """The joining node fetches the key and the settings. Its corosync.conf already matches the member's and is kept."""
     member.text = by_hand(MEMBER)
     (root / "corosync.conf").write_bytes(member.text)
     member.why = "a machine that is in the nodelist needs no admission"

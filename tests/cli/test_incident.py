@@ -1,4 +1,4 @@
-"""`incident` and `why --at`, about what the real cores of a virtual cluster did."""
+"""Tests `incident` and `why --at` on events that the real decision code produced in a simulated cluster."""
 
 import json
 from pathlib import Path

@@ -77,7 +77,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path)
 
 
 def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
-    """An empty answer takes the usual value. With --yes nothing is asked."""
+    """An empty answer selects the default. With --yes, there are no prompts."""
     ours, theirs = pty.openpty()
     script = "import sys; from corolistener.cli import main; sys.exit(main(sys.argv[1:]))"
     words = [sys.executable, "-c", script, "--config", str(root / "corolistener.toml"), "init", "--dry-run"]
@@ -97,7 +97,7 @@ def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
 
 
 def test_a_failure_half_way_is_undone(typed: Type, root: Path) -> None:
-    """The key is made before corosync.conf, whose directory does not exist."""
+    """`init` creates the key, and then fails to write corosync.conf because the directory does not exist."""
     file = root / "corolistener.toml"
     file.write_text(file.read_text().replace(f"{root}/corosync.conf", f"{root}/none/corosync.conf"))
     before = contents(root)
@@ -121,7 +121,7 @@ def test_a_cluster_that_is_here_is_never_replaced(typed: Type, root: Path) -> No
 
 
 def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path) -> None:
-    """It has no key yet."""
+    """The machine has a corosync.conf but no shared key, so `init` suggests `import`."""
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS.replace(b"127.0.0.1", own_address().encode()))
     got = typed("init")
     assert got.status == 1

@@ -63,7 +63,7 @@ class Member:
 
 @pytest.fixture
 def member(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
-    """A member, and a fresh machine whose standard input has a token of this member."""
+    """Start a cluster member, and prepare an unconfigured machine that reads the member's join token from stdin."""
     prepare(root, monkeypatch)
     found = Member(root)
     monkeypatch.setattr("sys.stdin", io.StringIO(found.server.tokens.new(adds=2) + "\n"))
@@ -99,7 +99,7 @@ def test_a_dry_run_asks_for_no_token(typed: Type, root: Path, member: Member) ->
 
 @pytest.mark.parametrize("keeps", ["", "node 3 was in the nodelist before, and stays there"])
 def test_everything_is_undone_if_a_later_step_fails(typed: Type, root: Path, member: Member, keeps: str) -> None:
-    """The cluster's settings want libvirt's hook, and this machine has no libvirt."""
+    """The join fails because the cluster's settings require the libvirt hook, but libvirt is not installed."""
     member.keeps = keeps
     member.settings += b'[vms]\nuri = "qemu:///system"\n'
     before = contents(root)
@@ -138,7 +138,7 @@ def test_a_token_that_is_none_and_an_address_of_another_machine(
 
 
 def test_the_wait_ends_only_when_everything_is_right() -> None:
-    """Each of these states is on the way of a node that joins."""
+    """`join` keeps waiting in each intermediate state that a joining node passes through."""
     differs = {"node": 2, "setting": "fencing.grace_ms", "here": "1", "there": "2"}
     for seen, words in (
         (status(1, cluster="debian"), "an earlier corosync.conf"),

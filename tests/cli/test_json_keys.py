@@ -1,4 +1,4 @@
-"""The catalogue of JSON keys has exactly the keys and types of real outputs, and the manual page is the catalogue."""
+"""The catalogue of JSON keys matches the keys and types of real output, and the generated manual page is up to date."""
 
 import argparse
 import json
@@ -69,7 +69,7 @@ def content_type(key: Key, value: Any, problem: str) -> str:
 
 
 def seen(command: str, value: Any) -> set[tuple[str, str]]:
-    """Return the keys of an output. Keys that it has in common with others count for the object that they share."""
+    """Return the keys found in a command's output. Keys of a shared object are attributed to that object, not the command."""
     output = OUTPUTS[command]
     shared = OBJECTS.get(output.like, {})
     found = keys_in(command, {**shared, **output.keys}, value)
@@ -87,7 +87,7 @@ def asked(typed: Type, commands: Iterable[str]) -> set[tuple[str, str]]:
 
 @pytest.fixture
 def journal(root: Path) -> Path:
-    """A journal in which one decision is not the one that this program takes."""
+    """Create a journal in which one recorded decision differs from what the current code decides."""
     w = world([50, 40])
     for node in w.machines:
         w.power_on(node)

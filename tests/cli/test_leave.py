@@ -1,4 +1,4 @@
-"""`leave`: what it refuses, what it would do, and what it puts aside. tests/lab/test_leave.py takes a real node out."""
+"""Tests the refusals, the dry run and the file renaming of `leave`. tests/lab/test_leave.py removes a real node."""
 
 from pathlib import Path
 from typing import Any

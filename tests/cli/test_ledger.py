@@ -96,7 +96,7 @@ def test_who_asked_is_known_by_name_and_number() -> None:
     assert _name(4_000_000_000) == "uid 4000000000"
 
 
-# -- a panic is the first line of every output
+# -- every command prints the panic warning first
 
 
 def test_panic_heads_the_list_on_stderr(typed: Type, panicking: Told) -> None:
@@ -121,7 +121,7 @@ def test_panic_heads_what_other_verbs_say(typed: Type, panicking: Told) -> None:
 
 
 def test_a_daemon_that_knows_no_panic_has_none(typed: Type, daemon: Told) -> None:
-    """An older daemon, during an upgrade."""
+    """During an upgrade, an older daemon may send a status without the panic and ledger keys."""
     daemon.reply = {key: value for key, value in STATUS.items() if key not in ("panic", "ledger", "owed", "proven")}
     assert typed("-l").err == ""
     assert typed("status").status == 0

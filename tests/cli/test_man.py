@@ -1,4 +1,4 @@
-"""The manual pages describe everything that the program has, and `man` reports no errors in them."""
+"""The manual pages cover all commands, options and settings, and render without errors."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""`nodes`, `wait`, colours and --watch, with real cores in a virtual cluster."""
+"""Tests `nodes`, `wait`, coloured output and --watch against a simulated cluster."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""`corolistener replay`: a journal that replays, one that differs, and files that are no journal."""
+"""Tests `corolistener replay` with a matching journal, a journal whose decisions differ, and invalid files."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""`corolistener simulate`: a story that runs as written, one that does not, seeds, and invalid input."""
+"""Tests `corolistener simulate` with a passing scenario, a failing scenario, random seeds and invalid input."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""`status`: the daemon's facts as text for people, and unchanged as JSON."""
+"""`status` prints the daemon's status as human-readable text, or unmodified as JSON."""
 
 import copy
 import json

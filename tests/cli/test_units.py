@@ -1,5 +1,8 @@
-"""The shipped unit has the hardening options of decision 16, but none that would break hooks and fence agents. It starts a
-daemon that ends again and again ever more seldom."""
+"""Tests the shipped systemd unit.
+
+The unit has the hardening options of design decision 16, but none that would break hooks or fence agents. It restarts a
+repeatedly crashing daemon with an increasing back-off.
+"""
 
 import os
 import re
@@ -28,7 +31,7 @@ def options(path: Path) -> dict[str, list[str]]:
 
 
 def refused() -> set[str]:
-    """Return every option whose row in the decision's table contains "no"."""
+    """Return the systemd options that the table in design decision 16 marks with "no"."""
     rows = [line.split("|") for line in DECISION.splitlines() if line.startswith("| `")]
     return {
         word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])
@@ -98,7 +101,7 @@ def test_systemd_knows_every_option(tmp_path: Path) -> None:
 
 
 def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path: Path) -> None:
-    """The line of ExecStartPre, with programs in place of sleep and systemctl that show how they are called."""
+    """Run the ExecStartPre command with stubs for sleep and systemctl that record their arguments."""
     found = re.search(r"^ExecStartPre=-((?:.*\\\n)*.*)", UNIT.read_text(), re.MULTILINE)
     assert found is not None
     command = shlex.split(found[1].replace("\\\n", " ").replace("%n", "corolistener.service"))

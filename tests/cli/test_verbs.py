@@ -108,19 +108,19 @@ def test_prepare_restart(typed: Type, daemon: Told) -> None:
 
 @pytest.mark.parametrize("words", [["check"], ["-l"], ["fence", "--test", "n3"]])
 def test_ctrl_c_is_quiet_at_any_moment(root: Path, daemon: Told, words: list[str]) -> None:
-    """From the start of the interpreter to the end of the program, in steps of 12 ms."""
+    """Send SIGINT after increasing delays, in steps of 12 ms, to cover the time from interpreter startup to exit."""
     command = ["env", "--default-signal=INT", str(PROGRAM), "--config", str(root / "corolistener.toml"), *words]
     for step in range(25):
         process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         time.sleep(step * 0.012)
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=60)
-        # It may have said what it would say anyway.
+        # Normal error messages are allowed on stderr, but a traceback is not.
         assert all(line.startswith("corolistener: ") for line in err.splitlines()), f"after {step} steps: {err}"
 
 
 def test_ctrl_c_in_a_destructor_ends_the_program() -> None:
-    """Python cannot raise an exception there. It would print a trace and go on."""
+    """Exceptions cannot propagate from a destructor. By default, Python would print a traceback and continue."""
     code = """
 import signal
 from corolistener.cli.verbs import interruptible

@@ -1,4 +1,4 @@
-"""Commands about VMs, run on a node of a virtual cluster: real sockets, real Operators, a real core and a virtual ring."""
+"""Tests the VM commands in a simulated cluster. Sockets, request handling and core are real; the ring is simulated."""
 
 import json
 import os
@@ -65,7 +65,7 @@ def test_list_and_show(typed: Type, scene: Scene) -> None:
 
 
 def test_columns_are_aligned_whatever_letters_a_name_has(typed: Type, scene: Scene) -> None:
-    """Letters of East Asia take two columns, and an accent that is a character of its own takes none."""
+    """Wide East Asian characters occupy two columns, and combining accents occupy zero."""
     names = ("Büro", "Bu\u0308ro", "日本", "ｱﾊﾞ", "\u1112\u1161\u11ab", "a\x9b2")
     assert list(render.table([(name, "|") for name in names])) == [
         "Büro  |",
@@ -171,7 +171,7 @@ def test_a_plan_changes_nothing_and_says_what_fits_nowhere(typed: Type, scene: S
     assert [vm(scene, root, name)["generation"] for name in ("web", "db", "big")] == [1, 1, 1]
 
 
-# -- operator requests, and waiting for their end
+# -- operator requests, and waiting for their completion
 
 
 NAMES = ("My VM", "Büro", "a/b", 'O\'Brien "2"', "-dash", "--", "$(x)")
@@ -200,7 +200,7 @@ def test_every_verb_takes_every_name(typed: Type, scene: Scene, root: Path, name
 
 
 def suggested(message: str) -> list[str]:
-    """Return the words of the command in a message, as a shell passes them to the program."""
+    """Extract the command that a message suggests, and split it into arguments as a shell would."""
     program, *words = shlex.split(message.split("`")[1])
     assert program == "corolistener"
     return words
@@ -274,7 +274,7 @@ def test_what_is_not_done_in_time_goes_on(typed: Type, scene: Scene) -> None:
 def test_who_stops_waiting_stops_nothing_else(scene: Scene, root: Path) -> None:
     scene.play("hang n3 vm-shutdown")
     command = [sys.executable, "-m", "corolistener", "--config", str(root / "corolistener.toml"), "vm", "stop", "db"]
-    interruptible = ["env", "--default-signal=INT", *command]  # a shell's background jobs ignore SIGINT, and this would too
+    interruptible = ["env", "--default-signal=INT", *command]  # background jobs inherit an ignored SIGINT, so reset it
     process = subprocess.Popen(interruptible, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
         assert process.stdout is not None

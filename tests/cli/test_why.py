@@ -1,4 +1,4 @@
-"""`why` on a node of a virtual cluster: the answers follow from what the core decides there."""
+"""Tests that the explanations of `why` match the core's decisions in a simulated cluster."""
 
 from collections.abc import Iterator
 from pathlib import Path

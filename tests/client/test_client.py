@@ -123,7 +123,7 @@ def test_closing_reports_messages_that_may_be_lost(tmp_path: Path) -> None:
     with answering(tmp_path / "s", lambda client: (client.recv(100), client.sendall(encode({"event": "NEW"})))) as path:
         session = Client(path)
         session.send(7, b"")
-    assert session.dispatch(print) == 1  # it also reads the end of the connection, but has something to return
+    assert session.dispatch(print) == 1  # dispatch() hits EOF, but delivers the queued event instead of raising
     with pytest.raises(ClientError, match="hung up"):
         session.close()
     session.close()

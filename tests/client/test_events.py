@@ -29,7 +29,7 @@ def handler() -> Told:
 
 @pytest.fixture
 def run_dir(tmp_path: Path, handler: Told) -> Iterator[str]:
-    """A server at which the request `plan` publishes an event."""
+    """Run a server that publishes an event whenever it receives a `plan` request."""
     with serving(str(tmp_path), handler) as server:
 
         async def published(request: Request) -> dict[str, Any]:
@@ -67,7 +67,7 @@ def test_the_descriptor_is_always_the_same_and_honest(session: Client, run_dir: 
         assert isinstance(session.next_event(0), client.Master)
     assert not readable(descriptor)
     with client.connect(run_dir, LIMIT_S) as other:
-        publish(other, MASTER, pad=900_000)  # only a part of it fits into the socket
+        publish(other, MASTER, pad=900_000)  # the event is larger than the socket buffer
     assert readable(descriptor, LIMIT_S)
     assert session.dispatch(lambda event: None) == 1
     assert (readable(descriptor), session.fileno()) == (False, descriptor)
@@ -97,7 +97,7 @@ def test_receive_and_events_take_nothing_from_each_other(session: Client) -> Non
 def test_a_slow_program_is_warned_and_then_learns_why_it_was_disconnected(session: Client, run_dir: str, handler: Told) -> None:
     def neglect(other: Client, events: int) -> None:
         publish(other, MASTER, 3, 100_000)
-        other.status()  # its turn comes after the turn that fills the socket
+        other.status()  # the server answers only after it has filled the slow client's socket buffer
         publish(other, MASTER, events)
 
     with client.connect(run_dir, LIMIT_S) as other:

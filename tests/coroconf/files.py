@@ -1,14 +1,14 @@
-"""Files that the tests of coroconf share: the original wiki page's sample, and cases that were once surprising."""
+"""Sample files for the coroconf tests: the example from the original wiki page, and regression cases."""
 
 from pathlib import Path
 
 HERE = Path(__file__).parent
 SEED = (HERE / "seed.conf").read_bytes()
-"""The two snippets of the original wiki page, one after the other, with the page's own spaces."""
+"""The two corosync.conf snippets from the original wiki page, concatenated with their whitespace preserved."""
 
 
 def accepted() -> dict[str, bytes]:
-    """Return files whose structure and names corosync 3.1.7 accepts, by the case that they show."""
+    """Return the sample files whose syntax corosync 3.1.7 accepts, keyed by case name."""
     return {path.stem: path.read_bytes() for path in sorted((HERE / "cases/accepted").glob("*.conf"))}
 
 

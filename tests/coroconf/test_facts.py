@@ -1,4 +1,4 @@
-"""What corolistener reads from the file, and what it refuses to read."""
+"""Tests which values corolistener reads from corosync.conf, and which it rejects."""
 
 import pytest
 from hypothesis import given

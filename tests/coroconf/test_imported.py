@@ -136,7 +136,7 @@ quorum {
     two_node: 1
 }
 """
-"""What these programs write for two or three nodes. Each omits other keys that corolistener needs."""
+"""Sample corosync.conf files from other cluster tools, for two or three nodes. Each lacks different keys that we need."""
 
 
 def bare(text: str) -> list[str]:

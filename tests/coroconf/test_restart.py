@@ -1,4 +1,4 @@
-"""Settings that a running corosync does not take over: coroconf/restart."""
+"""Tests the detection of settings that take effect only after a corosync restart (coroconf/restart)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The cluster's own changes of the file: what changes, what stays, and that a change can be undone."""
+"""Tests corolistener's automatic edits of corosync.conf: they change only the intended lines, and can be undone."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""Whether one file may follow another, and how the difference is shown."""
+"""Tests whether a new corosync.conf may replace the old one, and how the diff is displayed."""
 
 import pytest
 from hypothesis import given
@@ -54,7 +54,7 @@ def test_what_does_not_parse_or_would_kill_corosync() -> None:
 
 
 def test_new_errors_and_old_ones() -> None:
-    """The sample has no version and no provider, so a new file without them is not refused for that."""
+    """The old file already lacks totem.version and quorum.provider, so the new file is not rejected for lacking them."""
     new = with_version(SEED, 2)
     assert refusal(SEED, new.replace(b"ttl: 1", b"ttl: 2")).line == 6
     broken = new.replace(b"ttl: 1", b"ttl: 2")

@@ -1,4 +1,4 @@
-"""Work for a nodelist of thousands of nodes grows in proportion to the file. Measured in executed lines, not in time."""
+"""The cost of processing a large nodelist grows linearly with the file size. Cost is measured in executed lines, not time."""
 
 import sys
 from collections.abc import Callable
