@@ -168,7 +168,7 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
         return found.pop()
     if found:
         which = " or ".join(f"n{each}" for each in sorted(found))
-        raise RequestRefused("no-such-node", f"{len(found)} nodes of the nodelist are {node!r}, by id or by name: say {which}")
+        raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
     near = nearest(node, [name for _, name in listed])
     there = vm_words.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
     raise RequestRefused("no-such-node", f"there is no node {node!r}; there are {there}{near}")

@@ -76,11 +76,11 @@ def findings(config: str | None) -> Iterator[Finding]:
     for warning in examined.warnings:
         yield Finding(WARNING, "settings", warning.text, warning.path, warning.line)
     if examined.settings is None:
-        yield Finding(WARNING, "settings", "nothing else is checked until they can be read")
+        yield Finding(WARNING, "settings", "all other checks are skipped until the settings can be read")
         yield from _last_good(config)
         return
     settings = examined.settings
-    yield Finding(OK, "settings", settings.path or "no file, defaults throughout")
+    yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
     asked = started(check_ring.ask)
     document, facts, told = _corosync_conf(settings.cluster.corosync_conf, start + FILES_S)
     yield from told
@@ -107,7 +107,11 @@ def _last_good(config: str | None) -> Iterator[Finding]:
             unusable = daemon.status().get("unusable")
     except ClientError:
         return
-    how = "runs with the last good ones" if unusable else "has not read them yet; after a restart it uses the last good ones"
+    how = (
+        "runs with the last good settings"
+        if unusable
+        else "has not read the file yet; a restart will use the last good settings"
+    )
     yield Finding(WARNING, "daemon", f"it {how}")
 
 
@@ -141,10 +145,10 @@ def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Findin
     except TimeoutError:
         return None, [Finding(ERROR, "corosync", SILENT)]
     except LibraryUnavailable:
-        return None, [Finding(ERROR, "corosync", "it does not run, or not where this program can see it")]
+        return None, [Finding(ERROR, "corosync", "it does not run, or is not reachable from this process")]
     except CsError as error:
-        return None, [Finding(ERROR, "corosync", f"it cannot be asked: {error}")]
-    return ring, [Finding(OK, "corosync", "it runs and answers")]
+        return None, [Finding(ERROR, "corosync", f"the query failed: {error}")]
+    return ring, [Finding(OK, "corosync", "running and responding")]
 
 
 def _node(found: Found) -> Iterator[Finding]:
@@ -185,7 +189,7 @@ def _address(found: Found) -> Iterator[Finding]:
     if exists(address.device):
         yield Finding(OK, "cloud IP", where)
     else:
-        yield Finding(ERROR, "cloud IP", f"{where}: there is no such device here now")
+        yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
 
 
 def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
@@ -198,10 +202,10 @@ def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
         return
     held = (address.device,) if told.get("state") in ("held", "in-doubt") else ()
     if astray := [name for name in devices_with(address.ip) if name not in held]:
-        what = "the daemon does not hold it there" if status else "no daemon runs that would remove it"
+        what = "the daemon does not hold it there" if status else "no daemon is running to remove it"
         yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(astray)}, and {what}: `ip addr del`")
     for each in told.get("appeared", ()):  # an older daemon does not send this key
-        yield Finding(WARNING, "cloud IP", f"{render.appeared(each)}: take it out of the network settings")
+        yield Finding(WARNING, "cloud IP", f"{render.appeared(each)}: remove it from the network settings")
 
 
 def _service(found: Found) -> Iterator[Finding]:
@@ -215,7 +219,7 @@ def _service(found: Found) -> Iterator[Finding]:
         if os.path.isfile(program) and os.access(program, os.X_OK):
             yield Finding(OK, "service", f"{name} {program}")
         else:
-            yield Finding(ERROR, "service", f"{name}: there is no program that can be run", program)
+            yield Finding(ERROR, "service", f"{name}: no program exists at this path, or it is not executable", program)
 
 
 def _database(found: Found) -> Iterator[Finding]:
@@ -227,9 +231,9 @@ def _database(found: Found) -> Iterator[Finding]:
     if database.directory is None:
         return
     if not os.access(database.hook, os.X_OK):
-        yield Finding(ERROR, "database", "hook: there is no program that can be run", database.hook)
+        yield Finding(ERROR, "database", "hook: no program exists at this path, or it is not executable", database.hook)
     if not os.path.exists(database.directory):
-        yield Finding(NOTE, "database", "there is no data yet: a node that is not master gets a copy", database.directory)
+        yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
     for unit, mend in _starters(database.directory, database.unit).items():
         if check_host.enabled(unit):
             yield Finding(ERROR, "database", f"{unit} starts with the machine: {mend}")
@@ -255,11 +259,11 @@ def _agents(found: Found) -> Iterator[Finding]:
         if os.path.isfile(agent.program) and os.access(agent.program, os.X_OK):
             yield Finding(OK, "fence agent", f"{agent.program} for {', '.join(map(str, agent.nodes))}")
         else:
-            yield Finding(ERROR, "fence agent", "there is no program that can be run", agent.program)
+            yield Finding(ERROR, "fence agent", "no program exists at this path, or it is not executable", agent.program)
         if strange := [str(node) for node in agent.nodes if found.facts is not None and node not in known]:
             yield Finding(WARNING, "fence agent", f"no such node in the nodelist: {', '.join(strange)}", settings.path)
     if any(agent.options for agent in settings.agents) and os.stat(settings.path).st_mode & 0o077:
-        yield Finding(WARNING, "fence agent", "others may read the agents' options: chmod 0600", settings.path)
+        yield Finding(WARNING, "fence agent", "other users can read the agents' options: chmod 0600", settings.path)
 
 
 def _safety(found: Found) -> Iterator[Finding]:
@@ -277,11 +281,11 @@ def _locks(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "locks", error.strerror or str(error), path)
         return
     if not stat.S_ISDIR(look.st_mode):
-        yield Finding(ERROR, "locks", "it is no directory", path)
+        yield Finding(ERROR, "locks", "not a directory", path)
     elif look.st_uid != 0:
-        yield Finding(ERROR, "locks", "its owner is not root, and could remove the lock files", path)
+        yield Finding(ERROR, "locks", "the directory's owner is not root and could remove the lock files", path)
     elif look.st_mode & 0o022 and not look.st_mode & stat.S_ISVTX:
-        yield Finding(ERROR, "locks", "others may write there and it is not sticky: chmod +t, or 0755", path)
+        yield Finding(ERROR, "locks", "the directory is writable by other users and not sticky: chmod +t, or 0755", path)
     else:
         yield Finding(OK, "locks", f"{path} is safe")
 
@@ -304,7 +308,7 @@ def _drop_in(found: Found) -> Iterator[Finding]:
                 yield Finding(OK, "drop-in", str(path))
                 return
     text = "corosync.service does not run `corolistener config pull` before it starts: install the drop-in of conf/"
-    yield Finding(WARNING, "drop-in", f"{text}, else a node that was away comes back with an old file and is refused")
+    yield Finding(WARNING, "drop-in", f"{text}, or a node that missed a change will be unable to rejoin")
 
 
 def _clock(found: Found) -> Iterator[Finding]:
@@ -316,7 +320,7 @@ def _clock(found: Found) -> Iterator[Finding]:
     for path, seconds in late.items():
         yield Finding(WARNING, "clock", f"written {seconds:.0f} s in the future: one of the clocks is wrong", path)
     if not late:
-        yield Finding(OK, "clock", f"none of {len(ahead)} files is from the future")
+        yield Finding(OK, "clock", f"none of {len(ahead)} files has a timestamp in the future")
 
 
 def _writable(found: Found) -> Iterator[Finding]:
@@ -336,8 +340,8 @@ def _daemon(found: Found) -> Iterator[Finding]:
         return
     yield from _astray(found, status)
     if status.get("hook") == "silent":
-        text = "libvirt does not call the hook, so VMs start by hand where they are not placed: `corolistener hooks status`"
-        yield Finding(WARNING, "daemon", f"{text}; restart libvirtd if the hook is there")
+        text = "libvirt does not call the hook, so users can start VMs on the wrong node: `corolistener hooks status`"
+        yield Finding(WARNING, "daemon", f"{text}; restart libvirtd if the hook is installed")
     if status.get("panic"):
         yield Finding(ERROR, "daemon", render.panic(status["panic"]))
     if status["mode"] == "broken":
@@ -366,7 +370,7 @@ def _compared(status: dict[str, Any]) -> Iterator[Finding]:
             yield Finding(WARNING, "settings", f"{text}: make it equal on all nodes, and reload the daemons")
     members = [node for node in status["nodes"] if node["member"]]
     if not differences and len(members) > 1:
-        text = f"all {len(members)} daemons run version {status['version']}, with equal settings where they must be equal"
+        text = f"all {len(members)} daemons run version {status['version']}, and their cluster-wide settings match"
         yield Finding(OK, "versions", text)
 
 
@@ -375,7 +379,7 @@ def _edited(found: Found, status: dict[str, Any]) -> Iterator[Finding]:
     path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
     if hashlib.sha256(Versions(path).read()).hexdigest() != known:
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
-        mend = f"`{commands.push(path)}` puts it into force on all nodes"
+        mend = f"`{commands.push(path)}` applies it to all nodes"
         yield Finding(WARNING, "corosync.conf", f"{text}, {mend}", path)
 
 

@@ -71,7 +71,7 @@ def replaceable(found: Found) -> Iterator[Finding]:
     path = os.path.realpath(found.settings.cluster.corosync_conf)
     with contextlib.suppress(OSError):
         if any(line.split()[4] == path for line in Path("/proc/thread-self/mountinfo").read_text().splitlines()):
-            yield Finding(ERROR, "room", "this file is a mount of its own, and cannot be replaced: mount its directory", path)
+            yield Finding(ERROR, "room", "this file is a mount point and cannot be replaced: mount its directory", path)
     flags = array.array("L", [0])
     with contextlib.suppress(OSError), open(path, "rb") as file:  # not every file system has these flags
         fcntl.ioctl(file, GET_FLAGS, flags)
@@ -82,7 +82,7 @@ def replaceable(found: Found) -> Iterator[Finding]:
 def machine(found: Found) -> Iterator[Finding]:
     """Yield a note if this node is a virtual machine. On a node with a hypervisor, the watchdog check gives the warning."""
     if found.settings.vms.uri is None and virtual():
-        text = "this node is a virtual machine: never suspend it or move it while it runs, because its clock then stands still"
+        text = "this node is a virtual machine: never suspend or live-migrate it, because that pauses its clock"
         yield Finding(NOTE, "machine", text)
 
 
@@ -128,7 +128,7 @@ def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
     for relation in ("After", "Before", "Wants") if ours else ():
         lines = [line.partition("=")[2] for line in shipped_unit.splitlines() if line.startswith(f"{relation}=")]
         if missing := sorted(set(" ".join(lines).split()) - set(ours.get(relation, "").split())):
-            text = f"{UNIT} lacks {relation}={' '.join(missing)}: at a shutdown, VMs may end before they are moved"
+            text = f"{UNIT} lacks {relation}={' '.join(missing)}: at a shutdown, VMs may be killed before they are moved"
             yield Finding(WARNING, "systemd", f"{text}; install the unit of version {corolistener.__version__}")
             wrong = True
     if not wrong:

@@ -54,7 +54,7 @@ def quorum(found: Found) -> Iterator[Finding]:
     votes = found.ring.votes if found.ring is not None else None
     if votes is None:
         return
-    text = f"{votes.here} votes are here, {votes.needed} are needed"
+    text = f"{votes.here} votes are present, {votes.needed} are needed"
     if not votes.quorate:
         yield Finding(ERROR, "quorum", f"{render.NO_QUORUM} ({text})")
     elif 1 < votes.here == votes.needed:
@@ -76,7 +76,7 @@ def versions(found: Found) -> Iterator[Finding]:
     version, path = next(iter(running.values()), None), found.settings.cluster.corosync_conf
     if found.facts is not None and version not in (None, found.facts.config_version):
         text = f"corosync runs with version {version}, the file is version {found.facts.config_version}"
-        yield Finding(WARNING, "versions", f"{text}: `{commands.push(path)}` puts it into force", path)
+        yield Finding(WARNING, "versions", f"{text}: `{commands.push(path)}` applies it", path)
         return
     if found.document is not None and (waiting := restart.outdated(found.document, found.ring.values)):
         yield Finding(WARNING, "versions", restart.advice(waiting), path)
@@ -108,7 +108,7 @@ def others(found: Found) -> Iterator[Finding]:
     if len(_running(found)) < len(found.facts.nodes):
         if asked.chosen is not None and asked.local is not None:
             who = next(answer.node for answer in asked.answers if answer.id == asked.chosen)
-            text = f"version {asked.local.version}, but {asked.chosen.version} on node {who}: corosync ends when it meets that"
+            text = f"version {asked.local.version}, but {asked.chosen.version} on node {who}: corosync would exit on joining"
             mend = f"{text}; `corolistener config pull`, then start corosync"
             yield Finding(ERROR, "versions", mend, cluster.corosync_conf)
         elif asked.answers:
@@ -121,10 +121,10 @@ def others(found: Found) -> Iterator[Finding]:
     wrong = [answer for answer in asked.answers if abs(answer.ahead_s) > CLOCK_S]
     for answer in wrong:
         where = "ahead of" if answer.ahead_s > 0 else "behind"
-        text = f"that of node {answer.node} is {abs(answer.ahead_s):.0f} s {where} this one"
+        text = f"the clock of node {answer.node} is {abs(answer.ahead_s):.0f} s {where} this one"
         yield Finding(WARNING, "clock", f"{text}: logs cannot be compared, and certificates may fail; synchronise them (NTP)")
     if asked.answers and not wrong:
-        yield Finding(OK, "clock", f"those of the nodes that answer agree: {names}")
+        yield Finding(OK, "clock", f"in sync with the nodes that responded: {names}")
 
 
 def times(found: Found) -> Iterator[Finding]:
@@ -145,7 +145,7 @@ def times(found: Found) -> Iterator[Finding]:
     least = settings.least_lease_ms(token, consensus)
     chosen = f"{timing.lease_ms} ms ({terms})" if timing.lease_ms == least else f"{timing.lease_ms} ms, at least {least}"
     yield Finding(OK, "lease", chosen)
-    text = f"a lost master has let go of the service after {timing.vacated_ms} ms"
+    text = f"a lost master has stopped the service after {timing.vacated_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
     deadline = timing.vacated_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
@@ -185,7 +185,7 @@ def program(found: Found) -> Iterator[Finding]:
         return
     version = corosync_check.version()
     if version is None:
-        yield Finding(WARNING, "corosync version", "it does not say its version", path)
+        yield Finding(WARNING, "corosync version", "cannot determine the version", path)
         return
     authentic = found.document is not None and crypto(found.document)[1] != "none"
     yield _judged(version, "" if version >= max(MENDED.values()) else _changes(), authentic)
@@ -206,9 +206,9 @@ def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Fin
         )
     open_faults = [name for name, since in MENDED.items() if version < since and name not in changes]
     if not open_faults:
-        return Finding(OK, "corosync version", f"{shown}, without known faults that a packet can use")
+        return Finding(OK, "corosync version", f"{shown}, no known remote vulnerabilities")
     who = "a node with the ring's key" if authentic else "every host that reaches the ring"
-    text = f"{shown}: nothing shows that {', '.join(open_faults)} are mended, with which {who} can end it"
+    text = f"{shown}: found no fix for {', '.join(open_faults)}, so {who} can crash corosync"
     return Finding(WARNING if authentic else ERROR, "corosync version", f"{text}: install your distribution's update, or 3.2.0")
 
 
@@ -238,7 +238,7 @@ def names(found: Found) -> Iterator[Finding]:
         if unknown := [name for name in listed if name in lost]:
             text = f"{', '.join(unknown)} cannot be resolved now, so {so}"
         elif listed:
-            text = f"only a name server knows {', '.join(listed)}: while it is away, {so}"
+            text = f"DNS is needed to resolve {', '.join(listed)}: during a DNS outage, {so}"
         else:
             continue
         yield Finding(WARNING, "names", f"{text}; write the names into {HOSTS}, or use addresses")

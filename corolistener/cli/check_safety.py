@@ -43,7 +43,7 @@ def _places(settings: Settings) -> Iterator[Said]:
         told += 1
         yield level, "places", why, path
     if not told:
-        yield OK, "places", "nobody else has put anything where the daemon writes", ""
+        yield OK, "places", "the paths that the daemon writes to contain no files of other users", ""
 
 
 def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
@@ -57,9 +57,13 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
         if not Path(state).is_dir():
             yield ERROR, state, "this is not a directory: remove it, or name another in [paths] state"
         elif mode & trust.OTHERS_WRITE:
-            yield ERROR, state, f"others can write here (mode {mode:04o}): look at what is in it, then {mend}"
+            yield ERROR, state, f"others can write here (mode {mode:04o}): inspect the contents, then {mend}"
         elif mode & 0o077:
-            yield WARNING, state, f"others can look in (mode {mode:04o}), until the daemon starts again: {mend}"
+            yield (
+                WARNING,
+                state,
+                f"other users can read this directory (mode {mode:04o}), until the daemon starts again: {mend}",
+            )
     try:
         places.require_run(run)
     except ConfigError as error:
@@ -76,7 +80,7 @@ def _ring(settings: Settings, document: Document) -> Iterator[Said]:
     and contain console passwords."""
     path, transport = settings.cluster.corosync_conf, document.get("totem.transport") or "knet"
     cipher, digest = crypto(document)
-    level, crossing = ERROR, "console passwords of VMs cross it"
+    level, crossing = ERROR, "console passwords of VMs are sent over the ring"
     if settings.vms.uri is None:
         level, crossing = WARNING, "every host that reaches it can stop the cluster"
     if transport != "knet":

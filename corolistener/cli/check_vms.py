@@ -60,7 +60,7 @@ def _libvirt(found: Found) -> Iterator[Finding]:
 
 def _storage(path: str, found: Found) -> Iterator[Finding]:
     if os.path.isdir(path):
-        yield Finding(OK, "vms", "shared storage is there", path)
+        yield Finding(OK, "vms", "the shared storage directory exists", path)
     else:
         yield Finding(WARNING, "vms", "no such directory: VMs on it do not start here", path)
 
@@ -74,7 +74,7 @@ def needs(found: Found) -> Iterator[Finding]:
         return
     for need in next((node.get("lacks") or () for node in told["nodes"] if node["id"] == me), ()):
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
-        yield Finding(WARNING, "vms", f"VMs that need it {verb}: there is no {need}")
+        yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
     for why in ("bound", "unkept"):
         if vms := told["owed"].get(why, 0):
             text = f"{vm_words.count(vms)}: {render.word(render.OWED, why)}; see `corolistener vm list`"
@@ -85,13 +85,13 @@ def _hook(found: Found) -> Iterator[Finding]:
     """Check that our hook is installed and that libvirt was started afterwards, because libvirt looks for
     hooks only at startup."""
     if not os.access(HOOK, os.X_OK):
-        text = "libvirt's hook is not installed, and VMs start by hand where they are not placed: `corolistener hooks install`"
+        text = "libvirt's hook is not installed, so users can start VMs on the wrong node: `corolistener hooks install`"
         yield Finding(WARNING, "vms", text, HOOK)
         return
     written = os.stat(HOOK).st_ctime
     if older := [name for name, since in _hypervisors().items() if since < written]:
         text = f"{' and '.join(older)} started before this hook was written, and may not call it"
-        yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs go on running", HOOK)
+        yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", HOOK)
 
 
 def _hypervisors() -> dict[str, float]:
@@ -129,16 +129,16 @@ def _believed(found: Found) -> Iterator[Finding]:
     if fencing.watchdog == "off":
         return
     if os.path.exists(device):
-        yield Finding(OK, "vms", "this node's watchdog is there", device)
+        yield Finding(OK, "vms", "the watchdog device exists", device)
         if weak := weakness(identity(device)):
-            level, so = WARNING, "so it proves nothing to the others: use fence agents, or set fencing.weak_watchdogs"
+            level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
-                level, so = NOTE, "and yet it is accepted as a proof: fencing.weak_watchdogs"
+                level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
             yield Finding(level, "vms", f"{weak}, {so}", device)
     elif fencing.watchdog == "required":
         yield Finding(ERROR, "vms", "a watchdog is required and there is none: this node is given no VMs", device)
     else:
-        text = "no watchdog: once lost, this node is believed only by a fence agent or an operator"
+        text = "no watchdog: if this node is lost, a fence agent or an operator must confirm that it is off"
         yield Finding(WARNING, "vms", text, device)
 
 
@@ -149,5 +149,5 @@ def _agents(found: Found) -> Iterator[Finding]:
     served = {node for agent in found.settings.agents for node in agent.nodes}
     without = [node.name or str(node.nodeid) for node in nodes if node.nodeid != me and not {node.nodeid, node.name} & served]
     if without:
-        text = f"no fence agent for {', '.join(without)}: lost, they are waited for until a watchdog or an operator speaks"
+        text = f"no fence agent for {', '.join(without)}: failover must wait for a watchdog or an operator's confirmation"
         yield Finding(WARNING, "vms", text)

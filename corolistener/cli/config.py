@@ -246,12 +246,12 @@ def _keygen(args: argparse.Namespace) -> int:
     if args.tls:
         found = ask.load(args.config)
         if not tls.needed(found):
-            raise RequestRefused("no-vms", "these settings migrate no VM with TLS: set [vms] uri first")
+            raise RequestRefused("no-vms", "the settings do not enable VM migration over TLS: set [vms] uri first")
         tls.provide(found, founding.key_paths(found), founding.corosync_conf(args))
         return 0
     path = ask.load(args.config).cluster.key_file
     keygen(Path(path), args.force)
-    print(f"wrote {path}: copy it to every node, readable by root alone, and restart corolistener there")
+    print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there")
     return 0
 
 
@@ -266,5 +266,5 @@ def _read(file: str) -> bytes:
     except OSError as error:
         raise ConfigError(file, 0, error.strerror or str(error)) from None
     if len(text) > TEXT_MOST:
-        raise ConfigError(file, 0, f"longer than {TEXT_MOST} bytes: this is no corosync.conf")
+        raise ConfigError(file, 0, f"longer than {TEXT_MOST} bytes: too large for a corosync.conf")
     return text

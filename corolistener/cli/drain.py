@@ -25,5 +25,5 @@ def run(args: argparse.Namespace) -> int:
             return 1 if planned["owed"] or planned["frozen"] else 0
         total = sum(vm["on"] for vm in ask.vms(daemon, node=node)["vms"])
     ask.request(args.config, "maintenance", {"node": node, "on": True, "drain": True})
-    print(f"{name} is given no VMs any more, and its own move off", flush=True)
-    return waiting.wait(args, vm_waits.Draining(node, names, total), f"`corolistener vm list --node {node}` tells more")
+    print(f"{name} no longer accepts VMs, and its VMs are being moved off", flush=True)
+    return waiting.wait(args, vm_waits.Draining(node, names, total), f"`corolistener vm list --node {node}` shows details")

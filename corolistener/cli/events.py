@@ -77,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
     except EffectError as error:
         if not place.remote or args.follow:
             raise
-        complain(f"{error.why}; these are the events of this node that wait for it")
+        complain(f"{error.why}; showing only the local events that are queued for the database")
         _print(_listed(Reader(place.local), wanted), names, args.json)
         return 1
     return 0
@@ -89,7 +89,7 @@ def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
     The times of other nodes are converted to this node's clock, so that a cause comes before its effect.
     """
     found = stores.everywhere(Newest(wanted))
-    missing = found.missing + [f"{who}: only the newest ones; a shorter time or a filter shows all" for who in found.shortened]
+    missing = found.missing + [f"{who}: only the newest are shown; use a shorter period or a filter" for who in found.shortened]
     for why in missing:
         complain(f"events are missing: {why}")
     return found.by_time(), not missing

@@ -39,11 +39,9 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
     if answer["in_force"]:
         print(f"node {node} is taken to run nothing")
     else:
-        print(f"said of node {node}; it counts as soon as a quorum with a master has it on disk")
+        print(f"confirmation for node {node} accepted; it takes effect once a quorum with a master has stored it")
         if answer.get("wait_ms"):
-            print(
-                f"the node was seen a moment ago: that alone takes {render.duration(answer['wait_ms'])} from when it was said"
-            )
+            print(f"the node was seen recently, so the confirmation is delayed by {render.duration(answer['wait_ms'])}")
     return 0
 
 
@@ -79,4 +77,4 @@ def _fence(args: argparse.Namespace, node: int) -> int:
         said = next((each.get("agent_said") for each in status["owed"] if each["node"] == node), None)
         return Seen(f"node {node} is not proven to be off yet" + (f"; its fence agent failed: {said}" if said else ""))
 
-    return waiting.wait(args, look, "`corolistener status` and the master's log tell more")
+    return waiting.wait(args, look, "`corolistener status` and the master's log show details")

@@ -37,8 +37,8 @@ PLACES = {
 PACKAGED = "/usr/lib"
 """The directory in which the Debian package installs the shipped files. Files found there are not copied to /etc, because the
 copies would override the files of later package versions."""
-UNTOUCHED = "corosync goes on running"
-HINT = "`corolistener status` and `corolistener check` say more"
+UNTOUCHED = "corosync keeps running"
+HINT = "`corolistener status` and `corolistener check` show details"
 VERSION_S = 30.0
 JOINING = 16
 """The number of nodes that can join with one printed token."""
@@ -129,7 +129,7 @@ def cluster_here(conf: Path) -> Facts | None:
 
 def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
     """Return the error to raise if this machine already belongs to another cluster."""
-    why = f"{conf} is that of cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
+    why = f"{conf} belongs to cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
     mend = "`corolistener leave --remove --forget` takes this machine out of it"
     return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
 
@@ -155,7 +155,7 @@ def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
     if args.dry_run or args.yes or not terminal():
         return not args.dry_run
-    return prompt("Go on? [Y/n] ").lower() in ("", "y", "yes")
+    return prompt("Continue? [Y/n] ").lower() in ("", "y", "yes")
 
 
 def prompt(question: str) -> str:
@@ -239,7 +239,7 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
             restore()
         if before is not None:
             units.resume(before)
-        complain("it failed half-way, and this machine is as it was before")
+        complain("setup failed and was rolled back: this machine is as it was before")
         raise
     if units.systemd() and found.vms.uri is not None:
         _after_vms(new_hook and not opened)
@@ -257,7 +257,7 @@ def _restart(conf: Path, which: Sequence[str]) -> None:
 def _after_vms(new_hook: bool) -> None:
     if new_hook:
         units.restart_running("libvirtd", "virtqemud")
-        print("restarted libvirt, so that it finds its hook; VMs go on running")
+        print("restarted libvirt, so that it finds its hook; VMs keep running")
     if units.disable("libvirt-guests"):
         print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")
 

@@ -60,7 +60,7 @@ def _problem(program: str | None) -> str:
     if not os.path.isfile(program):
         return "does not exist"
     if not os.access(program, os.X_OK):
-        return "may not be executed: chmod +x it"
+        return "is not executable: run chmod +x"
     return next((str(each) for each in trust.objections([program])), "")
 
 
@@ -113,7 +113,7 @@ def _run(args: argparse.Namespace) -> int:
     except OSError as error:
         raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
     except subprocess.TimeoutExpired:
-        raise RequestRefused("timed-out", f"{args.name} {verb}: no end within {limit_s:g} s") from None
+        raise RequestRefused("timed-out", f"{args.name} {verb}: timed out after {limit_s:g} s") from None
     what = "the primary" if args.name == "database" else "the service"
     meanings = (
         {0: f"{what} runs here", 3: f"{what} does not run here"} if verb == "status" else {0: "done", 75: "try again later"}
@@ -181,5 +181,5 @@ def _status(args: argparse.Namespace) -> dict[str, Any]:
     except ClientError as error:
         if not args.dry_run:
             raise
-        complain(f"{error}; facts that only the daemon knows are empty")
+        complain(f"{error}; input values that come from the daemon are left empty")
         return {}

@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
         print(f"{place}: {_state(found, wanted)}")
         return int(found != wanted)
     if install(settings, directory):
-        print("libvirt looks for hooks when it starts: `systemctl try-restart libvirtd virtqemud`; VMs go on running")
+        print("libvirt looks for hooks when it starts: `systemctl try-restart libvirtd virtqemud`; VMs keep running")
     return 0
 
 
@@ -66,9 +66,9 @@ def install(settings: Settings, directory: Path) -> bool:
     found = _found(place)
     _link(Path(VMMANAGER, "corolistener"))
     if found is not None and MARK not in found:
-        raise RequestRefused("foreign-file", f"{place} is not of corolistener's making, and is left as it is")
+        raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
     if found == wanted:
-        print(f"{place} is there already")
+        print(f"{place} is already installed")
         return False
     if not directory.parent.is_dir():
         raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
@@ -129,10 +129,10 @@ def _found(place: Path) -> str | None:
 
 def _state(found: str | None, wanted: str) -> str:
     if found is None:
-        return "not there: `corolistener hooks install`"
+        return "not installed: `corolistener hooks install`"
     if MARK not in found:
-        return "not of corolistener's making"
-    return "there" if found == wanted else "there, but of another version or for other settings: `corolistener hooks install`"
+        return "not created by corolistener"
+    return "there" if found == wanted else "installed, but outdated or for other settings: `corolistener hooks install`"
 
 
 def _put(place: Path, temporary: Path, text: str) -> None:

@@ -28,7 +28,7 @@ from corolistener.ids import NodeId
 
 PROXMOX = Path("/etc/pve/corosync.conf")
 """Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""
-AGAIN = "`corolistener import` again continues from here"
+AGAIN = "run `corolistener import` again to continue"
 
 
 def arguments(parser: Parser) -> None:
@@ -83,7 +83,7 @@ def _cluster(conf: Path) -> tuple[Facts, NodeId]:
     """Return the values from corosync.conf and the local node id. Raises RequestRefused if this machine is in no cluster."""
     facts = founding.cluster_here(conf)
     if facts is None:
-        raise RequestRefused("no-cluster", f"{conf} names no cluster to take over: `corolistener init` makes a new one")
+        raise RequestRefused("no-cluster", f"{conf} defines no cluster to import: `corolistener init` makes a new one")
     me = node_here(facts.nodes)
     if me is None:
         raise RequestRefused("other-cluster", f"{conf}: no address of this machine is in the nodelist: correct the nodelist")

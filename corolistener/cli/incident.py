@@ -177,7 +177,7 @@ def _show(frame: Frame, names: dict[int, str]) -> Iterator[str]:
 def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
     name, was = vm["vm"], vm_words.called(names, vm["was"])
     if vm["up_ms"] is None:
-        return name, was, "no end", f"no node takes it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
+        return name, was, "no end", f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
     ms = vm["up_ms"] - vm["down_ms"]
     downtime = ("" if vm["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
     return name, was, downtime, f"runs on {vm_words.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]

@@ -82,7 +82,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if node_here(present.nodes) is None or args.name not in (None, present.cluster_name):
         raise founding.other_cluster(Path(found.cluster.corosync_conf), present)
     if not founding.set_up(args, found):
-        why = f"this machine is in cluster {present.cluster_name}, which has no corolistener here"
+        why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
     if args.dry_run:
@@ -95,7 +95,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
 def _finish(args: argparse.Namespace, facts: Facts) -> int:
     """Wait until this node runs, and print the join command for the other nodes."""
     me = node_here(facts.nodes)
-    assert me is not None, "the caller has looked"
+    assert me is not None, "the caller has checked that this machine is in the nodelist"
     if status := founding.wait(args, facts.cluster_name, me, others=False):
         return status
     founding.tell_join(args)
@@ -117,8 +117,8 @@ def _wanted(args: argparse.Namespace) -> Wanted:
 
     cluster = answer("name", "Name of the cluster", CLUSTER)
     device = answer("device", "Bridge for the cloud IP", "vmbr0")
-    addresses = _ring(answer("address", "Ring address of this node, or several with commas, one for each link", _usual(device)))
-    cloud = _cloud(answer("cloud_ip", "Cloud IP with its mask, as 192.0.2.10/24", "none"), device)
+    addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", _usual(device)))
+    cloud = _cloud(answer("cloud_ip", "Cloud IP with its mask, e.g. 192.0.2.10/24", "none"), device)
     service = {} if args.hook is None else {("service", "hook"): str(Path(args.hook).absolute())}
     if (
         args.hook is None
@@ -132,12 +132,12 @@ def _wanted(args: argparse.Namespace) -> Wanted:
 
 
 def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> dict[tuple[str, str], Any]:
-    uri = answer("vms", "Hypervisor whose VMs the cluster manages, as qemu:///system", "none")
+    uri = answer("vms", "Hypervisor whose VMs the cluster manages, e.g. qemu:///system", "none")
     if uri == "none":
         if args.shared_storage:
             raise RequestRefused("bad-request", "--shared-storage needs --vms, the hypervisor")
         return {}
-    storage = answer("shared_storage", "Storage that every node reaches, with commas", "none")
+    storage = answer("shared_storage", "Storage shared by all nodes, comma-separated", "none")
     listed = [] if storage == "none" else [each.strip() for each in storage.split(",")]
     return {("vms", "uri"): uri, ("vms", "shared_storage"): listed}
 
@@ -180,18 +180,20 @@ def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
     except ValueError:
         interface = None
     if interface is None or "/" not in text:
-        raise RequestRefused("bad-request", f"cloud IP: expected an address with its mask, as 192.0.2.10/24, found {text!r}")
+        raise RequestRefused("bad-request", f"cloud IP: expected an address with its mask, e.g. 192.0.2.10/24, found {text!r}")
     ip = str(interface.ip)
     if not exists(device):
         raise RequestRefused(
-            "no-device", f"there is no device {device} here for the cloud IP: make it, or name another with --device"
+            "no-device", f"there is no device {device} here for the cloud IP: create it, or choose another with --device"
         )
     if taken := devices_with(ip):
         raise RequestRefused(
-            "address-in-use", f"{ip} is on {taken[0]}: take it out of the network settings, corolistener puts it there"
+            "address-in-use", f"{ip} is on {taken[0]}: remove it from the network settings; corolistener will assign it"
         )
     if answered(ip):
-        raise RequestRefused("address-in-use", f"another machine has {ip}: choose a free address, or take it away there")
+        raise RequestRefused(
+            "address-in-use", f"another machine has {ip}: choose a free address, or remove it from that machine"
+        )
     return {("cloud", "ip"): ip, ("cloud", "device"): device, ("cloud", "mask"): str(interface.network.prefixlen)}
 
 
@@ -201,7 +203,7 @@ def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
 def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, new_settings: bool, found: Settings) -> Sequence[str]:
     values = {key: " and ".join(value) if isinstance(value, list) else value for (_, key), value in wanted.settings.items()}
     path, shown = founding.settings_file(args), ", ".join(f"{key} {value or 'none'}" for key, value in values.items())
-    before = " (the present one, of the distribution, is kept beside it)" if conf.exists() else ""
+    before = " (the distribution's default file is kept as a backup)" if conf.exists() else ""
     return [
         f"write {path}: {shown or 'defaults'}" if new_settings else f"keep {path}",
         f"keep the key {keys.AUTHKEY}" if keys.AUTHKEY.exists() else f"make the key {keys.AUTHKEY}",

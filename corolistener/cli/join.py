@@ -47,7 +47,7 @@ def run(args: argparse.Namespace) -> int:
     newcomer = Newcomer(_ring(args.address), socket.gethostname(), founding.corosync_version())
     plan = [
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
-        f"write {conf}, {founding.settings_file(args)} and the key; earlier files are kept beside them",
+        f"write {conf}, {founding.settings_file(args)} and the key; existing files are backed up",
         *(f"if the cluster manages VMs: {line}" for line in founding.vms_plan()),
         *founding.start_plan(vms=False),
     ]
@@ -63,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
             complain(LISTED.format(socket.gethostname()))
         raise
     facts = founding.cluster_here(conf)
-    assert facts is not None, "pull has installed it"
+    assert facts is not None, "the pull has installed corosync.conf"
     return _wait(args, facts)
 
 

@@ -103,13 +103,14 @@ STATUS: Keys = {
     ),
     "unusable": Key("string or null", "Why the settings file cannot be used. The last good settings are in use then."),
     "hook": Key(
-        "string or null", "called: libvirt calls our hook. silent: it started a VM without a call. Null: not known yet."
+        "string or null",
+        "called: libvirt calls our hook. silent: libvirt started a VM without calling the hook. Null: not known yet.",
     ),
     "differences": Key("array of object", "Settings of other members that differ from this node's and should be equal."),
     "differences[].node": Key("number", "Id of the other member."),
     "differences[].setting": Key("string", "Table and key of the setting, or version for the version of the program."),
-    "differences[].here": Key("string", "Its value on this node; default if it is not set."),
-    "differences[].there": Key("string", "Its value on the other member; default if it is not set."),
+    "differences[].here": Key("string", "The setting's value on this node, or `default` if it is not set."),
+    "differences[].there": Key("string", "The setting's value on the other member, or `default` if it is not set."),
     "missing_links": Key(
         "array of object", "Pairs of nodes that cannot reach each other. Reported only while this node has no lease."
     ),
@@ -157,7 +158,7 @@ _NOT_OF_ONE_VM = ("unkept", "unplaced", "bound")
 
 VM: Keys = {
     "name": Key("string", "Name."),
-    "uuid": Key("string", "UUID. It identifies the VM, also after a change of its name."),
+    "uuid": Key("string", "UUID. It identifies the VM even after a rename."),
     "node": Key("number", "Id of the node where the VM belongs."),
     "node_name": Key("string", "Name of the VM's node, or an empty string."),
     "to": Key("number or null", "Id of the node that the VM is moving to. Null if the VM is not moving."),
@@ -198,7 +199,7 @@ VM: Keys = {
     "tried": Key("array of number", "Ids of the nodes that could not keep the VM running."),
     "troubles": Key("array of object", "What nodes report about failures of the VM."),
     "troubles[].node": Key("number", "Id of the node."),
-    "troubles[].why": Key("string", "The error. An empty string: the VM does not stay running."),
+    "troubles[].why": Key("string", "The error message. Empty if the VM starts but does not stay running."),
     "troubles[].given_up": Key("boolean", "Whether the node has stopped trying to start the VM."),
     "copies": Key("array of object", "The instances of the VM that members report."),
     "copies[].node": Key("number", "Id of the member."),

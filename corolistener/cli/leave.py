@@ -81,13 +81,13 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
-        return f"node {me} is the whole cluster: to end the cluster, stop corolistener and corosync"
+        return f"node {me} is the whole cluster: to shut it down, stop corolistener and corosync"
     if not status["quorate"]:
-        return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` where the quorum is"
+        return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` on a quorate node"
     planned = daemon.request("plan", {"lose": [me]})
     if not planned["quorate"]:
         others = [each["id"] for each in status["nodes"] if each["id"] != me]
-        mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start those that are off first"
+        mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_words.enumerated(stay)}: `corolistener plan --lose {me}` says why"
@@ -139,7 +139,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
     before = units.observe() if units.systemd() else None
     later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
     if not _shut_down(args):
-        complain(f"not done after {args.timeout:g} s; if the vote has passed, it goes on: {later}")
+        complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")
         return waiting.EX_NOT_YET
     if not args.wait:
         return 0
@@ -179,9 +179,9 @@ def _shut_down(args: argparse.Namespace) -> bool:
 def _stopped(args: argparse.Namespace) -> Seen:
     """Check whether corolistener and corosync have exited on this node."""
     with contextlib.suppress(ClientError), ask.reader(args.config):
-        return Seen("corolistener is ending")
+        return Seen("corolistener is shutting down")
     try:
         check_ring.ask()
     except CsError:
         return Seen("corolistener and corosync have ended", 0)
-    return Seen("corosync is ending")
+    return Seen("corosync is shutting down")

@@ -28,6 +28,6 @@ def run(args: argparse.Namespace) -> int:
         carriers = daemon.request("vms", {"most": 0})["nodes"]
         so = any(each["id"] == node and each["maintenance"] is not None for each in carriers) == on
         done = f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again"
-        return Seen(done, 0) if so else Seen(f"{name}: maintenance {args.state} is on its way")
+        return Seen(done, 0) if so else Seen(f"{name}: maintenance {args.state} is pending")
 
-    return waiting.wait(args, look, "`corolistener status` tells more")
+    return waiting.wait(args, look, "`corolistener status` shows details")

@@ -93,7 +93,7 @@ def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
             ask.tell_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
             return {each["id"]: each for each in daemon.request("vms", {"most": 0})["nodes"]}
     except CorolistenerError as error:
-        complain(f"{error}; only what corosync.conf says is shown")
+        complain(f"{error}; showing only the data from corosync.conf")
         return {}
 
 

@@ -92,7 +92,9 @@ def refuse_taken(settings: Settings, document: Document) -> None:
             address = address_of(text)
             if address is not None and (why := taken(address, each.first, kind)):
                 text = f"{each.protocol} port {each.first} of {address}, for {each.purpose}: {why}"
-                raise RequestRefused("port-in-use", f"{text}; `ss -lnp` shows which program has it: stop that, or move it")
+                raise RequestRefused(
+                    "port-in-use", f"{text}; `ss -lnp` shows which program uses it: stop or reconfigure that program"
+                )
 
 
 def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
@@ -131,20 +133,20 @@ def look(found: Found) -> Iterator[Finding]:
 def _handshake(node: NodeFacts, port: Port) -> str:
     """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
     why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
-    mend = "`corolistener config keygen --tls` on both nodes makes certificates that fit"
+    mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
     return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
 
 
 def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
     """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
     if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
-        yield f"{node.addresses[0]} (node {node.nodeid}) answers on no port: it is off, or a firewall is in between"
+        yield f"{node.addresses[0]} (node {node.nodeid}) answers on no port: it is off, or a firewall blocks it"
         return
     for link in links:
         yield f"{link} does not answer: {MEND}, unless corosync is stopped there"
     for port, reached in answers.items():
         place = port.at(node.addresses[0], node.nodeid)
         if reached is Reached.SILENT:
-            yield f"{place} does not answer, which is for {port.purpose}: {MEND}"
+            yield f"{place} does not answer, but is needed for {port.purpose}: {MEND}"
         elif reached is Reached.CLOSED and port.idle:
             yield f"{place} is closed: {port.idle}"

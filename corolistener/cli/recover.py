@@ -22,9 +22,9 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.ledger:
         answer = ask.request(args.config, "open-ledger", {})
-        print("the ledger is open" if answer["in_force"] else "asked for; it opens as soon as a majority has it on disk")
+        print("the ledger is open" if answer["in_force"] else "the ledger will open once a majority has stored the request")
         return 0
     answer = ask.request(args.config, "recover", {})
-    later = "asked for; the panic ends as soon as a quorum with a master has that on disk"
+    later = "recovery requested; the panic ends once a quorum with a master has stored the request"
     print("the panic is over" if answer["in_force"] else later)
     return 0

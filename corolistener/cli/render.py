@@ -13,14 +13,14 @@ WHY = {
     "no-daemon": "no corolistener runs there",
     "not-in-nodelist": "not in the nodelist in force",
     "config-differs": "its corosync.conf is not the one in force",
-    "disallowed": "it was away while the others went on, and is not reconciled yet",
-    "cannot-serve": "it cannot hold what a master holds",
-    "replication-off": "it has no database replica, and another member has",
+    "disallowed": "it was cut off while the cluster continued, and is not reconciled yet",
+    "cannot-serve": "it cannot perform the master's duties",
+    "replication-off": "it has no database replica, but another member does",
 }
 MODE = {
     "adopting": "just started, keeping what the former process held",
     "running": "running",
-    "leaving": "letting go of everything, to stop",
+    "leaving": "releasing everything before it stops",
     "left": "stopped",
     "broken": "stopped deciding: an invariant was violated, the journal was saved",
 }
@@ -28,12 +28,12 @@ PHASE = {
     "idle": "",
     "holding-address": "putting the cloud IP on its device",
     "waiting-for-former-master": "waiting until the former master can no longer serve",
-    "taking-database": "taking the database into use",
+    "taking-database": "activating the database",
     "starting-service": "starting the service",
     "relocating": "relocating",
     "rewriting-config": "rewriting corosync.conf",
     "settled": "",
-    "releasing": "letting go of what a master has",
+    "releasing": "releasing the master's duties",
 }
 REWRITING = {
     "idle": "",
@@ -41,29 +41,29 @@ REWRITING = {
     "installing": "a new version is being stored here",
     "offered": "a new version is offered to the members",
     "reloading": "corosync is being asked to reload",
-    "ending": "the last word on it is on its way",
+    "ending": "the result of the change is being announced",
 }
 REASON = {
     "elected": "it became master",
-    "adopted": "a former process of this boot had it",
-    "restored": "it was lost and is wanted back",
+    "adopted": "taken over from the previous daemon process",
+    "restored": "it was lost and must be restored",
     "retried": "the last attempt failed",
     "other-master": "another node is master",
     "quorum-lost": "quorum is lost",
     "ordered": "an operator asked for it",
-    "in-doubt": "it is not known whether a start of it has worked",
+    "in-doubt": "the result of the last start is unknown",
     "may-run-elsewhere": "the others may have started it meanwhile",
     "lease-ended": "no quorum has confirmed this node for a whole lease",
     "corosync-lost": "corosync is gone",
     "leaving": "the daemon was asked to stop",
-    "disallowed": "it was away while the others went on",
+    "disallowed": "it was cut off while the cluster continued",
     "configured": "the settings changed",
     "not-master": "it is not master",
     "invariant-broken": "an invariant was violated",
     "placed": "it belongs here",
     "returned": "this node is back, and it still belongs here",
-    "placed-elsewhere": "it belongs elsewhere by now",
-    "older-generation": "it was started anew elsewhere meanwhile",
+    "placed-elsewhere": "it is now assigned to another node",
+    "older-generation": "it has since been restarted on another node",
     "started-by-hand": "it was started by hand, and belongs elsewhere",
     "node-lost": "its node is lost",
 }
@@ -71,25 +71,25 @@ REASON = {
 STATE = {"held": "held here", "none": "not held here", "in-doubt": "in doubt"}
 
 PROOF = {
-    "farewell": "it said goodbye with nothing running",
+    "farewell": "it left gracefully with nothing running",
     "agent": "its fence agent switched it off",
     "watchdog": "its watchdog has reset it by now",
     "suspend": "its daemon has suspended everything by now",
-    "operator": "an operator says so",
+    "operator": "confirmed by an operator",
 }
 """The text for each kind of proof that a lost node runs nothing (core/model/config.ProofKind)."""
-CHOICE = {"most-memory-left": "the most memory is left there", "together": "it has to be with"}
+CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}
 """The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
 OWED = {
-    "no-proof": "it is not proven yet that its node runs nothing",
-    "no-room": "no node takes it",
+    "no-proof": "waiting for proof that its lost node runs no VMs",
+    "no-room": "no node can take it",
     "given-up": "its node cannot keep it running",
-    "unkept": "it runs, and no other node could start it: its definition cannot be kept",
-    "bound": "it runs, and no other node could start it: something that it needs is missing there",
-    "unplaced": "its node suspended it without a lease, and it is not adopted yet: `virsh resume` there ends that, too",
-    "frozen": "nothing is decided about it",
-    "panic": "nothing is decided in a panic",
-    "manager": "the manager has not chosen a node for it yet ([service] relocate): `vm start --on NODE` does, too",
+    "unkept": "running, but no other node could start it: its definition cannot be kept",
+    "bound": "running, but no other node could start it: they lack something that it needs",
+    "unplaced": "its node suspended it without a lease, and it is not adopted yet: `virsh resume` on that node resumes it",
+    "frozen": "frozen, so the cluster does not act on it",
+    "panic": "VMs are not started or moved during a panic",
+    "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use `vm start --on NODE`",
     "soon": "it is being placed",
 }
 """The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vms)."""
@@ -97,16 +97,16 @@ CLOSED = {
     "left": "it is not here",
     "no-quorum": "this node has no quorum",
     "maintenance": "in maintenance",
-    "disallowed": "it was away while the others went on",
+    "disallowed": "it was cut off while the cluster continued",
     "hypervisor-silent": "its hypervisor does not answer",
-    "settings": "its settings say so",
+    "settings": "excluded by its settings",
 }
 """Why a node gets no VMs (core/status/vms)."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
     "member": "member",
     "leaving": "member, leaving",
-    "disallowed": "disallowed: it was away while the others went on",
+    "disallowed": "disallowed: it was cut off while the cluster continued",
     "dead": "not a member",
 }
 """The state of a node (core/status/roster)."""
@@ -202,7 +202,7 @@ class Progress:
                 self._stored += 1
                 return f"stored by node {progress.get('node')} ({self._stored} of {progress.get('members')})"
             case "not-stored":
-                return f"node {progress.get('node')} cannot store it: {progress.get('why') or 'it does not say why'}"
+                return f"node {progress.get('node')} cannot store it: {progress.get('why') or 'no reason given'}"
             case other:
                 fields = ", ".join(f"{name} {value}" for name, value in progress.items() if name != "code")
                 return f"{other}: {fields}" if fields else str(other)
@@ -239,7 +239,9 @@ def rolled_back(told: dict[str, Any]) -> str:
     nodes = ", ".join(map(str, told["lost"]))
     lost = "the quorum was" if not nodes else f"node {nodes} was" if len(told["lost"]) == 1 else f"nodes {nodes} were"
     done = (
-        f"undone, back to version {told['to']}" if told["done"] else "not undone yet (the log tells why), although it should be"
+        f"undone, back to version {told['to']}"
+        if told["done"]
+        else "not undone yet (the log shows why the rollback is pending)"
     )
     return f"{done}: {lost} lost soon after the change, {duration(told['ms_ago'])} ago"
 
@@ -259,7 +261,7 @@ def pulled(result: str, local: object, chosen: object) -> str:
         "installed": f"installed version {chosen}; before it was {here}",
         "current": f"{here} is the newest there is",
         "unanswered": f"nobody answered; {here} is here",
-        "refused": f"what the others have cannot be used on this node; {here} stays",
+        "refused": f"the other nodes' file cannot be used on this node; {here} stays",
     }[result]
 
 

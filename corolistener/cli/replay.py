@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
             print(redact.text(line) if args.redact and not args.json else line)
         before = entry.now
     if not args.json:
-        print(f"{steps} steps, " + (f"{differing} of them decided otherwise" if differing else "all decided as they were"))
+        print(f"{steps} steps, " + (f"{differing} with different decisions" if differing else "all decided as they were"))
     return 1 if differing else 0
 
 
@@ -59,7 +59,7 @@ def _block(entry: Entry, decided: tuple[Action, ...], before: int | None) -> Ite
         for action in decided:
             yield f"    {shown(action)}"
     else:
-        yield "    DECIDED OTHERWISE: - in the journal, + now"
+        yield "    DIFFERENT DECISION: - in the journal, + now"
         for sign, actions in (("-", entry.actions), ("+", decided)):
             for action in actions:
                 yield f"  {sign} {shown(action)}"

@@ -94,7 +94,7 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
     if ring_key(document) is None:
         return
     wait_s = _push(args, rekey.with_totem(document, KEYFILE, str(keyfile) if keyfile else None)) / 1000 + MARGIN_S
-    print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, in which a lost node would undo that", flush=True)
+    print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, until the rollback window has passed", flush=True)
     time.sleep(wait_s)
     _require_all(args)
 

@@ -31,7 +31,7 @@ WORDS = {
     "DropAddress": "takes the cloud IP off its device",
     "TakeLock": "takes the lock file",
     "ReleaseLock": "removes the lock file",
-    "TakeDatabase": "takes the database into use",
+    "TakeDatabase": "activates the database",
     "RelocateVms": "asks the manager to relocate the VMs of lost nodes",
     "FollowDatabase": "makes its database follow the master's",
     "StartService": "starts the service",
@@ -39,9 +39,9 @@ WORDS = {
     "KillService": "kills the service",
     "PrepareConfig": "prepares a new corosync.conf",
     "InstallConfig": "puts corosync.conf in place",
-    "WithdrawConfig": "takes its new corosync.conf back",
+    "WithdrawConfig": "withdraws its new corosync.conf",
     "ReloadConfig": "asks corosync to reload",
-    "KillNode": "ends corosync on a member",
+    "KillNode": "terminates corosync on a member",
     "StopCorosync": "stops corosync here",
     "StartCorosync": "starts corosync here",
     "TellExpected": "tells votequorum how many votes to expect",
@@ -73,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
     """Run the simulation. Return 0 if all expectations and safety rules hold, else 1. Raises ConfigError
     for an invalid scenario."""
     if (args.file is None) == (args.seed is None):
-        complain("simulate needs either a story FILE or --seed N")
+        complain("simulate needs either a scenario FILE or --seed N")
         return EX_USAGE
     teller = (_Json if args.json else _Text)(redact.text if args.redact else str)
     if args.file is not None:
@@ -177,9 +177,9 @@ def _story(path: str, teller: _Text) -> int:
     if failed:
         teller.verdict(False, f"{failed} of {len(story.blocks)} blocks")
     elif any(block.expects for block in story.blocks):
-        teller.verdict(True, f"everything goes as written in {path}")
+        teller.verdict(True, f"the output matches {path}")
     else:
-        teller.verdict(True, "the story expects nothing; no promise was broken")
+        teller.verdict(True, "the scenario has no expected output; no invariant was violated")
     return 1 if failed else 0
 
 
@@ -197,7 +197,7 @@ def _block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
     if broken:
         teller.verdict(False, f"{path}:{block.line}: {broken}")
     elif block.expects and lines != block.output:
-        teller.verdict(False, f"{path}:{block.line}: what follows is not what is written")
+        teller.verdict(False, f"{path}:{block.line}: the output differs from the scenario")
         for line in _differences(block.output, lines):
             teller.say(line)
         return False
@@ -221,7 +221,7 @@ def _seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _
     if played.violation is not None:
         teller.verdict(False, played.violation)
         return 1
-    teller.verdict(True, f"no promise was broken, and all settled by {played.world.heap.now / 1000:.1f} s")
+    teller.verdict(True, f"no invariant was violated, and the cluster settled by {played.world.heap.now / 1000:.1f} s")
     return 0
 
 

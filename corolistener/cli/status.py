@@ -62,7 +62,7 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
     yield from _membership(status)
     yield from _corosync(status)
     if status.get("unusable"):  # an older daemon does not send this key
-        yield "settings", f"the last good ones are used: {status['unusable']}"
+        yield "settings", f"using the last good settings: {status['unusable']}"
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
     yield "role", _role(status)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
@@ -92,7 +92,7 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
     if "vms" in status:
         yield from _vms(status["vms"])
     if status["bad_messages"]:
-        yield "not understood", f"{status['bad_messages']} messages of other nodes"
+        yield "undecodable", f"{status['bad_messages']} messages from other nodes"
 
 
 def _version(status: dict[str, Any]) -> str:
@@ -132,7 +132,7 @@ def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "corosync", status["foreign"]
     for each in status.get("missing_links", ()):
         pair = f"nodes {each['node']} and {each['other']} do not hear each other, but node {each['heard_by']} hears both"
-        yield "network", f"{pair}: no ring of all three lasts"
+        yield "network", f"{pair}: the three nodes cannot form a stable ring"
     if status.get("corosync_stopped"):
         yield "corosync", "stopped here until that network is repaired, so that the other nodes have a ring"
 
@@ -164,7 +164,7 @@ def _ledger(ledger: dict[str, Any]) -> str:
     if ledger.get("doubt"):  # an older daemon does not send this key
         text += f"; this node is no witness: {ledger['doubt']}"
     if ledger.get("waits"):
-        return f"{text}; not open: {ledger['waits']} (`corolistener recover --ledger` opens it with what is here)"
+        return f"{text}; not open: {ledger['waits']} (`corolistener recover --ledger` forces it open with the available data)"
     if not ledger["open"]:
         return f"{text}; not open, because no quorum has agreed on it yet"
     if ledger["stored"] != ledger["version"]:

@@ -32,7 +32,7 @@ def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> b
     made = []
     for each in needed(found):
         if (foreign := each.foreign()) is not None:
-            print(f"made no certificates for {each.program}: {foreign} is not from corolistener, and stays")
+            print(f"made no certificates for {each.program}: {foreign} is not from corolistener and is kept")
             continue
         addresses = _addresses(document)
         certificates.write(each, key_paths, addresses)
@@ -44,7 +44,7 @@ def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> b
         print("restart libvirtd with --listen, because systemd does not run here")
         return False
     if unit := certificates.listen():
-        print(f"enabled {unit}, and restarted libvirt; VMs go on running")
+        print(f"enabled {unit}, and restarted libvirt; VMs keep running")
     return bool(unit)
 
 

@@ -47,8 +47,8 @@ def status_from_corosync(why: str) -> Row:
     except LibraryUnavailable:
         raise CorolistenerError(f"{why}, and corosync does not run here either: `systemctl start corosync`") from None
     except CsError as error:
-        raise CorolistenerError(f"{why}, and corosync cannot be asked: {error}") from None
-    roles = "only daemons know who is master" if state.quorate else "this node has no quorum, so nobody here is master"
+        raise CorolistenerError(f"{why}, and the query to corosync failed: {error}") from None
+    roles = "only daemons know who is master" if state.quorate else "this node has no quorum, so this partition has no master"
     print(f"corolistener: {why}; corosync was asked instead: {roles}", file=sys.stderr)
     for row in nodes if state.quorate else ():
         if row["status"] == "joined":
@@ -70,7 +70,7 @@ def _state(quorum: Quorum) -> QuorumChanged:
             if isinstance(value, QuorumChanged):
                 return value
         if not select.select([quorum], [], [], PATIENCE_S)[0]:
-            raise CorolistenerError(f"corosync does not say whether it is quorate, for {PATIENCE_S:g} s")
+            raise CorolistenerError(f"corosync did not report its quorum state within {PATIENCE_S:g} s")
 
 
 def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:

@@ -179,10 +179,10 @@ def _understood(args: argparse.Namespace) -> int:
     if args.list:
         return _list(args)
     if args.json or args.watch:
-        complain(f"{'--json' if args.json else '--watch'} belongs to -l, or behind a verb")
+        complain(f"{'--json' if args.json else '--watch'} must be used with -l or after a verb")
         return EX_USAGE
     if args.verb is None:
-        complain(f"a verb is missing: one of {', '.join(VERBS)}; --help says more")
+        complain(f"a verb is missing: one of {', '.join(VERBS)}; see --help")
         return EX_USAGE
     if args.verb not in VERBS:
         complain(f"unknown verb {args.verb!r}" + (nearest(args.verb, VERBS) or f"; one of {', '.join(VERBS)}"))

@@ -68,14 +68,14 @@ def _nodes(text: str) -> list[str]:
     """Parse a list of nodes. Return an empty list for `any`."""
     nodes = some_nodes(text)
     if "any" in nodes and len(nodes) > 1:
-        raise argparse.ArgumentTypeError(f"either nodes, or any: found {text!r}")
+        raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
     return [] if nodes == ["any"] else nodes
 
 
 def _groups(text: str) -> list[str]:
     groups = [each for each in text.split(",") if each]
     if strange := next((each for each in groups if not GROUP.fullmatch(each)), None):
-        raise argparse.ArgumentTypeError(f"a group is named with letters, digits and .:_- , found {strange!r}")
+        raise argparse.ArgumentTypeError(f"a group name may contain only letters, digits and .:_- , found {strange!r}")
     return groups
 
 
@@ -123,21 +123,21 @@ def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
 
 
 def _hint(args: argparse.Namespace) -> str:
-    return f"`{commands.about_vm('show', args.name)}` tells more"
+    return f"`{commands.about_vm('show', args.name)}` shows details"
 
 
 def _start(args: argparse.Namespace) -> int:
     before, names = _found(args)
     node = {"node": ask.node_id(args.config, args.on)} if args.on is not None else {}
     where = _order(args, "vm-start", **node)
-    print(f"{args.name} is to run on {vm_words.called(names, where)}", flush=True)
+    print(f"{args.name} will start on {vm_words.called(names, where)}", flush=True)
     return waiting.wait(args, vm_waits.Starting(before, names), _hint(args))
 
 
 def _stop(args: argparse.Namespace) -> int:
     before, names = _found(args)
     _order(args, "vm-stop", force=args.force)
-    print(f"{args.name} is to stop", flush=True)
+    print(f"{args.name} will be stopped", flush=True)
     return waiting.wait(args, vm_waits.Stopping(before, names), _hint(args))
 
 
@@ -145,7 +145,9 @@ def _move(args: argparse.Namespace) -> int:
     before, names = _found(args)
     to = {"to": ask.node_id(args.config, args.to)} if args.to is not None else {}
     target = _order(args, "vm-move", live=args.action == "migrate", **to)
-    print(f"{args.name} goes from {vm_words.called(names, before['node'])} to {vm_words.called(names, target)}", flush=True)
+    print(
+        f"{args.name} is moving from {vm_words.called(names, before['node'])} to {vm_words.called(names, target)}", flush=True
+    )
     return waiting.wait(args, vm_waits.Moving(before, names, target), _hint(args))
 
 
@@ -156,9 +158,7 @@ def _set(args: argparse.Namespace) -> int:
     if "manage" in wanted:
         wanted["managed"] = wanted.pop("manage") == "yes"
         if not wanted["managed"] and len(wanted) > 1:
-            raise RequestRefused(
-                "bad-request", f"{args.name} is to be left alone (--manage no): nothing else can be wanted of it"
-            )
+            raise RequestRefused("bad-request", f"{args.name} is unchanged: --manage no cannot be combined with other options")
     if wanted.get("nodes"):
         wanted["nodes"] = ask.node_ids(args.config, args.nodes)
     if wanted.get("managed") is not True:

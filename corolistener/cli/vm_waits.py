@@ -111,25 +111,25 @@ class Draining:
         answer = ask.vms(daemon, node=self.node)
         carrier = next((each for each in answer["nodes"] if each["id"] == self.node), None)
         if carrier is None or not carrier["here"]:
-            return Seen(f"{self.name} is not here any more", 1)
+            return Seen(f"{self.name} is no longer a member", 1)
         if carrier["maintenance"] is None:
             return Seen(f"{self.name} is not in maintenance yet")
         left = [vm for vm in answer["vms"] if vm["on"]]
         if not left:
             off = len(answer["vms"])
-            rest = f"; {vm_words.count(off)} that shall not run {'stays' if off == 1 else 'stay'} there" if off else ""
+            rest = f"; {vm_words.count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
             return Seen(f"{self.name} is in maintenance, and nothing runs there{rest}", 0)
         line = f"{len(left)} of {vm_words.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_words.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         failed = self._failures(left)
         if moving:
             self.stuck = 0
-            return Seen(f"{line}; on its way: {', '.join(moving)}")
+            return Seen(f"{line}; moving: {', '.join(moving)}")
         stays = self._stays(daemon)
         hopeless = all(vm["name"] in stays or self.moves[vm["name"]] >= MOVES_MOST for vm in left)
         self.stuck = self.stuck + 1 if hopeless else 0
         line += "".join(f"; {name}: {why}" for name, why in [*(failed | stays).items()][:OBSTACLES_MOST])
-        return Seen(f"{line}; the cluster tries again", 1) if self.stuck >= SURE else Seen(line)
+        return Seen(f"{line}; the cluster will retry", 1) if self.stuck >= SURE else Seen(line)
 
     def _failures(self, left: list[dict[str, Any]]) -> dict[str, str]:
         """Count newly started moves, and return the last error of each remaining VM, by name.

@@ -52,7 +52,7 @@ def refusals(found: Iterable[Frame]) -> str:
 
 
 PAUSES = {
-    "user": "by its user; `corolistener vm start` ends that",
+    "user": "by its user; `corolistener vm start` resumes it",
     "busy": "the hypervisor is busy with it (dump, save, snapshot or migration)",
     "starting": "the hypervisor is starting it",
     "io-error": "I/O error",
@@ -81,7 +81,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
         end = ", given up" if trouble["given_up"] else ""
         yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
     if vm["tried"]:
-        yield "tried in vain on " + ", ".join(called(names, node) for node in vm["tried"])
+        yield "failed to run on " + ", ".join(called(names, node) for node in vm["tried"])
     for copy in vm["copies"]:
         if copy["stuck"]:
             yield f"{called(names, copy['node'])}: it could not be migrated: {copy['stuck']}"
@@ -129,7 +129,7 @@ def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for everything known about one VM."""
     yield "name", vm["name"]
     yield "node", called(names, vm["node"]) + (f", goes to {called(names, vm['to'])}" if vm["to"] is not None else "")
-    yield "state", state(vm) + ("" if vm["on"] else ", and shall not run")
+    yield "state", state(vm) + ("" if vm["on"] else ", marked as off")
     for reason in reasons(vm, names):
         yield "reason", reason
     yield "generation", str(vm["generation"])
@@ -157,7 +157,7 @@ def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
 def plan(answer: Frame, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     if not answer["quorate"]:
-        yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with one it would be:"
+        yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with quorum:"
     rows = [("vm", "from", "to", "left there", "because")]
     for each in answer["placements"]:
         because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
@@ -170,7 +170,7 @@ def plan(answer: Frame, names: dict[int, str], without: str) -> Iterator[str]:
     if stay:
         if len(rows) > 1:
             yield ""
-        yield "would not:"
+        yield "would not be placed:"
         yield from render.table([("vm", "from", "why"), *stay])
     every = len(answer["placements"]) + len(stay)
     yield (

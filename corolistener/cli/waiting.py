@@ -73,7 +73,7 @@ def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
 
 def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
     """Poll like `wait`, but without opening a session with the daemon. Exceptions from `look` propagate to the caller."""
-    ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("it is begun")
+    ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("started")
     try:
         while True:
             seen = look()
@@ -85,11 +85,11 @@ def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
             time.sleep(max(0.0, min(POLL_S, ends - time.monotonic())))
     except KeyboardInterrupt:
         progress.end()
-        complain(f"nobody waits any longer, but it goes on: {seen.line}; {hint}")
+        complain(f"stopped waiting, but the operation continues: {seen.line}; {hint}")
         return 130
     finally:
         progress.end()
-    complain(f"not done after {timeout_s:g} s, it goes on: {seen.line}; {hint}")
+    complain(f"not done after {timeout_s:g} s, still in progress: {seen.line}; {hint}")
     return EX_NOT_YET
 
 

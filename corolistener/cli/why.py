@@ -76,7 +76,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     elif master is None:
         yield "there is no master, because no member can be master"
     elif master["eligible"]:
-        yield f"{names[master['id']]} is master: of the nodes that can be, it has the highest priority, {master['priority']}"
+        yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
     else:
         yield f"{names[master['id']]} is master, although no node can serve; here: {_obstacles(master)}"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
@@ -84,7 +84,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
             yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"
     if status["waits_for"]:
         former = vm_words.enumerated([vm_words.called(names, node) for node in status["waits_for"]])
-        yield f"the service waits until it is certain that it does not run on {former} any more"
+        yield f"the service will start once it is known to have stopped on {former}"
     yield from why_past.last_master(args.config, args.at, status["master"])
 
 
@@ -97,8 +97,8 @@ def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str
     if master is None:
         return "could be master"
     edit = f"corolistener node edit {names[node['id']]} --priority {master['priority'] + 1}"
-    tie = ", but the lower id wins among equals" if node["priority"] == master["priority"] else ""
-    return f"could be master, too{tie}; `{edit}` would make it so"
+    tie = ", but the lower id wins a tie" if node["priority"] == master["priority"] else ""
+    return f"could be master, too{tie}; `{edit}` would make it master"
 
 
 def _missing(node: Frame) -> str:
@@ -146,7 +146,7 @@ def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[st
             yield f"without {here}, it would start on {vm_words.called(names, each['to'])}: {because}"
     for each in planned["owed"]:
         if each["vm"] == vm["name"]:
-            yield f"without {here}, it would start nowhere: {vm_words.refusals(each['refusals'])}"
+            yield f"without {here}, no node could start it: {vm_words.refusals(each['refusals'])}"
     if not planned["quorate"]:
         yield f"but without {here} there would be no quorum, and nothing would start"
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
@@ -154,7 +154,7 @@ def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[st
         if node["id"] != vm["node"]:
             yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
     if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
-        yield f"it stays while it runs; `{commands.about_vm('migrate', vm['name'])}` moves it"
+        yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
 
 
 def _takes(candidate: Frame) -> str:
@@ -173,7 +173,7 @@ def _carries(node: Frame) -> str:
 
 
 def _confirm(name: str, node: int) -> str:
-    return f"if you are certain that {name} is off, `corolistener fence --confirm {node}` is the proof"
+    return f"if you are certain that {name} is off, `corolistener fence --confirm {node}` confirms that"
 
 
 def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
@@ -202,5 +202,5 @@ def _proof(node: Frame, name: str) -> Iterator[str]:
         yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
     elif owed := node["owed"]:
         agent = f"; its fence agent failed: {owed['agent_said']}" if owed["agent_said"] else ""
-        yield f"it has {vm_words.count(owed['vms'])}, and nothing proves yet that it runs nothing{agent}"
+        yield f"it has {vm_words.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
         yield _confirm(name, node["id"])

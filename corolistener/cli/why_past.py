@@ -89,7 +89,7 @@ def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any
     node = str(vm["to"] or vm["node"])
     rows = [each for each in rows if each["fields"].get("to", each["fields"]["node"]) == node]
     if not rows:
-        yield "no node that answers has a record of the decision that put it there"
+        yield "no reachable node has a record of the decision that placed this VM"
         return
     last, to = rows[-1], vm_words.called(names, node)
     step = {each["code"]: each["fields"] for each in rows if (each["boot"], each["boot_ms"]) == (last["boot"], last["boot_ms"])}

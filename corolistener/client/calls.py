@@ -58,7 +58,7 @@ def _ask(
                 case {"error": dict() as refusal}:
                     raise RequestRefused(str(refusal.get("code", "")), str(refusal.get("text", "")))
                 case _:
-                    raise link.fail("an answer that is neither ok nor error")
+                    raise link.fail("the daemon's answer is neither ok nor error")
     finally:
         del link.answers[number]
 

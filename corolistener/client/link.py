@@ -107,7 +107,7 @@ class Link:
         """Like until(), but a timeout ends the session. Raises ClientError."""
         if not (yield from self.until(condition, timeout_s)):
             self.unflushed = False
-            raise self.fail(f"the daemon says nothing for {timeout_s:g} s")
+            raise self.fail(f"the daemon did not respond for {timeout_s:g} s")
 
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
         """Like until(), but if the timeout expires in the middle of a frame, also wait for the rest of that frame.
@@ -172,7 +172,7 @@ class Link:
                 self.refused |= kind == "SEND_REFUSED"
                 self.events.append((self._frames, EVENTS[kind](**frame) if kind in EVENTS else Event(kind=kind, **frame)))
         if self._kept + KEPT_COST * self.waiting() > KEPT_MOST:
-            self.fail(f"{self.waiting()} events and messages wait: call receive(), events() or dispatch() more often")
+            self.fail(f"{self.waiting()} events and messages are unread: call receive(), events() or dispatch() more often")
 
     def waiting(self) -> int:
         """Return the number of queued events and messages that the program has not read yet."""
@@ -227,9 +227,9 @@ class Link:
 
 def _explain(path: str, error: OSError) -> str:
     if isinstance(error, PermissionError):
-        return f"{path}: permission denied; be root, or for what only reads in the group of [control] group"
+        return f"{path}: permission denied; run as root, or as a member of [control] group for read-only access"
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
         return f"no daemon at {path}; start it with `systemctl start corolistener`"
     if isinstance(error, BlockingIOError):
-        return f"{path}: the daemon takes no connection"
+        return f"{path}: the daemon is not accepting connections"
     return f"{path}: {error.strerror or error}"

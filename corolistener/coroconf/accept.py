@@ -184,4 +184,4 @@ def _named(section: Section) -> Iterator[Refusal]:
     for key in ("subsys", "name"):
         value = section.get(key)
         if value is not None and not KEY_CHARACTERS.issuperset(encoded(value)) and (key == wanted or key == "subsys"):
-            yield Refusal(section.end, f"{section.path}: {key} may be made of letters, digits and . _ - / : only")
+            yield Refusal(section.end, f"{section.path}: {key} may contain only letters, digits and . _ - / :")

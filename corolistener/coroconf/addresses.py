@@ -54,11 +54,11 @@ def unfit(text: str) -> str:
     if address is None:
         return ""
     if "%" in text:
-        return "the part behind % names a device, which is another one on every machine: write an address that needs no %"
+        return "the part after % names a device, which differs between machines: use an address without %"
     if address.is_multicast:
         return "a multicast address belongs to a group, not to a node: write the node's own address"
     if address == BROADCAST:
         return "the broadcast address belongs to all nodes: write the node's own address"
     if address.is_unspecified or (isinstance(address, IPv4Address) and address in THIS_NETWORK):
-        return "this stands for any address: write the one at which the other nodes reach this node"
+        return "this is a wildcard address: use the address at which the other nodes reach this node"
     return ""

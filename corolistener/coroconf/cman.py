@@ -38,7 +38,7 @@ ADVICE = {
     "quorum_dev_poll": "with a quorum device, this is quorum.device.timeout",
     "debug_mask": "use `corolistener debug`",
     "transport": "corosync 3 uses knet, which is unicast",
-    "clean_start": "a node that may run VMs always needs a proof",
+    "clean_start": "a lost node that may run VMs must always be proven to be down",
 }
 """Advice for the administrator about the elements and attributes of cluster.conf that cannot be converted."""
 DURATIONS = (

@@ -107,7 +107,7 @@ def _raw(document: Document, text: str) -> bytes:
     try:
         return encoded(text)
     except UnicodeEncodeError:
-        raise ConfigError(document.path, 0, f"cannot write {text!r}: it has no bytes") from None
+        raise ConfigError(document.path, 0, f"cannot write {text!r}: it cannot be encoded as UTF-8") from None
 
 
 def _ending(document: Document) -> bytes:

@@ -150,7 +150,7 @@ def without_nodeid(document: Document) -> dict[int, str]:
         if node.entry("nodeid") is None:
             address = parsed(node.get("ring0_addr") or "")
             if made and isinstance(address, IPv4Address):
-                what = f"write nodeid: {int(address) & mask}, which corosync makes of its address"
+                what = f"write nodeid: {int(address) & mask}, which corosync derives from the node's address"
             else:
                 what = f"write nodeid: {next(free)}"
             found[node.line] = f"a node without nodeid: {what}"

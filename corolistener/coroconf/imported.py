@@ -75,5 +75,5 @@ def _with_priorities(document: Document, changes: list[str]) -> Document:
         return document
     priorities: dict[int, int] = {node.nodeid: max(0, PRIORITY - place) for place, node in enumerate(nodes)}
     shown = ", ".join(f"{prio} to node {node}" for node, prio in priorities.items())
-    changes.append(f"add prio: {shown}; the running node with the highest is master")
+    changes.append(f"add prio: {shown}; the running node with the highest priority is master")
     return parse(with_priorities(document.to_bytes(), priorities, document.path), document.path)

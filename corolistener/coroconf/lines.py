@@ -73,7 +73,7 @@ def remark(raw: bytes) -> str:
     if COMMENT.search(raw):
         return "; a comment needs a line of its own, which begins with #"
     quoted = len(raw) > 1 and raw[:1] == raw[-1:] and raw[:1] in b"\"'"
-    return "; corosync takes quotes for a part of the value: leave them out" if quoted else ""
+    return "; corosync treats quotes as part of the value: remove them" if quoted else ""
 
 
 def strange(name: bytes) -> str:
@@ -81,7 +81,7 @@ def strange(name: bytes) -> str:
     if OTHER_COMMENT.match(name):
         return "; a comment begins with #"
     if name.startswith(codecs.BOM_UTF8):
-        return "; the file begins with a byte order mark: save it without"
+        return "; the file begins with a byte order mark: save it without one"
     return "; write it as `key: value`" if b"=" in name else ""
 
 

@@ -41,7 +41,7 @@ def advice(paths: Iterable[str]) -> str:
     paths = tuple(paths)
     text = f"corosync takes over {', '.join(paths)} only when it starts: `systemctl restart corosync` on every node"
     if apart := [path for path in paths if path in APART]:
-        return f"{text}, on all at once: nodes with another {' or '.join(apart)} do not hear each other, so all VMs pause"
+        return f"{text}, on all at once: nodes with another {' or '.join(apart)} cannot communicate, so all VMs pause"
     return f"{text}, one after the other"
 
 

@@ -85,7 +85,7 @@ def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> 
     section = _section(document, nodeid)
     facts = read_facts(document)
     if len(facts.nodes) == 1:
-        raise document.refuse(section.line, f"node {nodeid} is the last of the cluster")
+        raise document.refuse(section.line, f"node {nodeid} is the last node of the cluster")
     return _counted(remove_section(document, section), facts).to_bytes()
 
 

@@ -228,7 +228,7 @@ class _Builder:
 
 def _check_length(path: str, name: str) -> None:
     if len(encoded(path)) + len(encoded(name)) + 1 > PATH_BYTES:
-        raise Refused(f"the name with its sections' names is longer than {PATH_BYTES - 1} bytes")
+        raise Refused(f"the full name, including its section path, is longer than {PATH_BYTES - 1} bytes")
 
 
 def _check_name(path: str) -> None:
@@ -236,5 +236,5 @@ def _check_name(path: str) -> None:
     if len(raw) < KEY_BYTES_MIN:
         raise Refused(f"a key outside a section needs at least {KEY_BYTES_MIN} characters")
     if not KEY_CHARACTERS.issuperset(raw):
-        why = "the key, with its sections' names, may be made of letters, digits and . _ - / : only"
+        why = "the key and its section names may contain only letters, digits and . _ - / :"
         raise Refused(why + (strange(raw) or strange(raw.rpartition(b".")[2])))

@@ -74,13 +74,13 @@ def _quorum(document: Document) -> Iterator[Problem]:
         line = sections[-1].line if sections else 0
         yield error(line, "quorum-provider", f"quorum.provider is missing: without {PROVIDER} there is no quorum")
     elif provider.value != PROVIDER:
-        yield error(provider.line, "quorum-provider", f"corosync knows no quorum.provider but {PROVIDER}")
+        yield error(provider.line, "quorum-provider", f"the only quorum.provider that corosync supports is {PROVIDER}")
     yield from claim_problems(document)
     if document.get("quorum.device.model"):
         yield from _device(document)
     elif number(document, "quorum.two_node") and number(document, "quorum.auto_tie_breaker"):
         line = line_of(document, "quorum.two_node")
-        yield warning(line, "two-node", "corosync ignores two_node beside auto_tie_breaker")
+        yield warning(line, "two-node", "corosync ignores two_node if auto_tie_breaker is set")
 
 
 def _device(document: Document) -> Iterator[Problem]:
@@ -92,16 +92,16 @@ def _device(document: Document) -> Iterator[Problem]:
     expected, votes = number(document, "quorum.expected_votes"), number(document, "quorum.device.votes")
     if expected and document.get("quorum.device.votes") is None:
         line = line_of(document, "quorum.device.model")
-        yield error(line, "quorum-device", "expected_votes is set, so the quorum device must say its votes, too")
+        yield error(line, "quorum-device", "expected_votes is set, so quorum.device.votes must be set too")
     elif votes and 0 < expected < votes + 2:
-        why = f"expected_votes of {expected} leaves less than two votes beside the quorum device's {votes}"
+        why = f"expected_votes of {expected} leaves fewer than two votes in addition to the quorum device's {votes}"
         yield error(line_of(document, "quorum.device.votes"), "quorum-device", why)
 
 
 def _general(document: Document) -> Iterator[Problem]:
     yield from word_problems(document)
     for entry in misplaced(document):
-        yield warning(entry.line, "misplaced-key", f"corosync heeds {entry.path} only inside its own section")
+        yield warning(entry.line, "misplaced-key", f"corosync reads {entry.path} only inside its own section")
     for item in (document.root, *document.root.walk()):
         if isinstance(item, Section):
             yield from _repeated(item)

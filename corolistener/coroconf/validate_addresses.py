@@ -35,7 +35,7 @@ def needed_family(document: Document) -> tuple[str, str]:
     if version in ONLY:
         return ONLY[version], f"totem.ip_version is {version}"
     if version is None and document.get("totem.transport") == "udp":
-        return "IPv4", "transport udp takes IPv4 unless totem.ip_version is ipv6"
+        return "IPv4", "transport udp uses IPv4 unless totem.ip_version is ipv6"
     return "", ""
 
 
@@ -48,15 +48,15 @@ def _address(entry: Entry) -> Iterator[Problem]:
     if not is_valid(entry.value):
         numbers = family(entry.value) == "IPv4"
         why = (
-            "no address: write four numbers from 0 to 255, without leading zeros"
+            "not a valid address: write four numbers from 0 to 255, without leading zeros"
             if numbers
-            else "neither an address nor a host's name"
+            else "neither an address nor a host name"
         )
         yield error(entry.line, "node-address", f"{entry.value!r} is {why}")
     elif why := unfit(entry.value):
         yield error(entry.line, "unfit-address", f"{entry.value}: {why}")
     elif (address := parsed(entry.value)) is not None and address.version == 6 and address.is_link_local:
-        why = "an IPv6 address of one link only (fe80::/10): corosync takes any device for it, perhaps the wrong one"
+        why = "a link-local IPv6 address (fe80::/10): corosync may pick the wrong network device for it"
         yield warning(entry.line, "link-local", f"{entry.value}: {why}")
 
 
@@ -65,7 +65,7 @@ def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
     found = [entry for entry in ring_addresses(nodes) if is_loopback(entry.value)]
     if found:
         names = ", ".join(dict.fromkeys(entry.value for entry in found))
-        why = f"{names}: a loopback address reaches only its own machine: write the one at which the other nodes reach the node"
+        why = f"{names}: a loopback address reaches only its own machine: use an address that the other nodes can reach"
         yield error(found[0].line, "loopback", why) if len(nodes) > 1 else info(found[0].line, "loopback", why)
 
 

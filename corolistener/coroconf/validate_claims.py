@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from corolistener.coroconf.problems import Problem, error, info, line_of, number, warning
 from corolistener.coroconf.tree import Document, Section
 
-NOTHING = "corolistener does nothing in a part without a majority of all votes"
+NOTHING = "corolistener does not act in a partition without a majority of all votes"
 
 
 def claim_problems(document: Document) -> Iterator[Problem]:
@@ -18,19 +18,17 @@ def claim_problems(document: Document) -> Iterator[Problem]:
     device = bool(document.get("quorum.device.model"))
     yield from _expected(document, nodes, device)
     if number(document, "quorum.last_man_standing"):
-        why = (
-            f"last_man_standing lets two parts be quorate at once: {NOTHING}; write last_man_standing: 0, or take the line out"
-        )
+        why = f"last_man_standing allows two quorate partitions: {NOTHING}; write last_man_standing: 0, or remove the line"
         yield error(line_of(document, "quorum.last_man_standing"), "claim-last-man-standing", why)
     if number(document, "quorum.allow_downscale"):
         why = f"allow_downscale expects fewer votes after nodes have left: {NOTHING}; write allow_downscale: 0"
         yield error(line_of(document, "quorum.allow_downscale"), "claim-allow-downscale", why)
     if number(document, "quorum.two_node") and len(nodes) == 2 and not device:
-        why = "two_node: one of two is quorate, so no deadline is a proof; after a loss the other node starts nothing by itself"
+        why = "two_node: each node is quorate alone, so a timeout cannot prove that the other is down or trigger a failover"
         yield info(line_of(document, "quorum.two_node"), "claim-two-node", why)
     if number(document, "quorum.auto_tie_breaker") and not device:
         even = sum(_votes(node) for node in nodes) % 2 == 0
-        why = f"auto_tie_breaker calls half of the votes quorate: {NOTHING}, so the half that wins stands still as well"
+        why = f"auto_tie_breaker makes half of the votes quorate: {NOTHING}, so the winning half is blocked too"
         line = line_of(document, "quorum.auto_tie_breaker")
         yield (
             warning(line, "claim-auto-tie-breaker", f"{why}; add a node or a quorum device")
@@ -45,9 +43,9 @@ def _expected(document: Document, nodes: tuple[Section, ...], device: bool) -> I
     most = everything + (number(document, "quorum.device.votes", max(0, everything - 1)) if device else 0)
     if nodes and 0 < expected < most:
         what = f"all nodes{' and the quorum device' if device else ''} have {most} votes"
-        why = f"expected_votes is {expected}, and {what}: two parts could be quorate at once, and {NOTHING}"
+        why = f"expected_votes is {expected}, and {what}: two partitions could be quorate at once, and {NOTHING}"
         yield error(
-            line_of(document, "quorum.expected_votes"), "claim-expected-votes", f"{why}; write {most}, or take the line out"
+            line_of(document, "quorum.expected_votes"), "claim-expected-votes", f"{why}; write {most}, or remove the line"
         )
 
 

@@ -59,10 +59,10 @@ def _numbers(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
     for section in interfaces:
         number, given = _number(section), section.get("linknumber") is not None
         if number in seen:
-            why = f"laid over the section of link {number} in line {seen[number]}"
+            why = f"overrides values in the section for link {number} in line {seen[number]}"
             yield warning(section.line, "linknumber", why if given else f"without a linknumber: {why}")
         elif not given and len(interfaces) > 1:
-            yield info(section.line, "linknumber", "without a linknumber: this is about link 0")
+            yield info(section.line, "linknumber", "without a linknumber: this section applies to link 0")
         seen.setdefault(number, section.line)
 
 
@@ -70,7 +70,7 @@ def _ignored(document: Document, section: Section, transport: str) -> Iterator[P
     nodelist = document.sections("nodelist.node")
     for entry in section.entries:
         if entry.key == "bindnetaddr" and nodelist:
-            yield warning(entry.line, "bindnetaddr", "ignored beside a nodelist: the node's own address there is taken")
+            yield warning(entry.line, "bindnetaddr", "ignored beside a nodelist: the ring address is used")
         elif entry.key in UNCAST and transport in ("knet", "udpu"):
             yield warning(entry.line, entry.key, f"ignored: {_sends_none(document, transport)}")
         elif entry.key == "ringnumber":
@@ -86,7 +86,7 @@ def _sends_none(document: Document, transport: str) -> str:
     A file without totem.transport gets its own message, because it may come from corosync 2, where the default was udp.
     """
     if document.get("totem.transport") is None:
-        return "without totem.transport corosync 3 takes knet, which sends no multicast: write transport: udp for that"
+        return "without totem.transport corosync 3 uses knet, which sends no multicast: write transport: udp for that"
     return f"transport {transport} sends no multicast, only transport udp does"
 
 
@@ -96,9 +96,9 @@ def _link(document: Document, number: int, link: Link, transport: str) -> Iterat
     if number >= LINKS:
         yield error(line, "linknumber", f"links are numbered 0 to {LINKS - 1}")
     elif nodes and nodes[0].get(f"ring{number}_addr") is None:
-        yield error(line, "linknumber", f"about link {number}, for which no node has an address: corosync does not start")
+        yield error(line, "linknumber", f"no node has an address for link {number}: corosync does not start")
     if transport in ("knet", "udpu") and _other(link, "ttl", 1):
-        yield error(link["ttl"].line, "ttl", f"it must be 1: {_sends_none(document, transport)}")
+        yield error(link["ttl"].line, "ttl", f"ttl must be 1: {_sends_none(document, transport)}")
     if transport in ("udp", "udpu") and _other(link, "knet_link_priority", 1):
         yield error(link["knet_link_priority"].line, "link-priority", f"transport {transport} has no link priorities")
     kind = link.get("knet_transport")
@@ -107,7 +107,7 @@ def _link(document: Document, number: int, link: Link, transport: str) -> Iterat
     group = link.get("mcastaddr")
     needed, reason = needed_family(document)
     if group is not None and _address(group.value) is None:
-        yield error(group.line, "mcastaddr", f"{group.value!r} is no address")
+        yield error(group.line, "mcastaddr", f"{group.value!r} is not an IP address")
     elif group is not None and needed and family(group.value) != needed:
         yield error(group.line, "mcastaddr", f"an {family(group.value)} address, but {reason}: write an {needed} address")
 
@@ -126,7 +126,7 @@ def _multicast(document: Document, link: Link) -> Iterator[Problem]:
     if group is None and document.get("totem.cluster_name") is None:
         yield error(line_of(document, "totem.transport"), "mcastaddr", "udp needs a mcastaddr or a cluster_name")
     if group is not None and _address(group.value) is False:
-        yield error(group.line, "mcastaddr", f"{group.value} is no multicast address")
+        yield error(group.line, "mcastaddr", f"{group.value} is not a multicast address")
     of_nodes = next(filter(None, (family(entry.value) for entry in ring_addresses(document.sections("nodelist.node")))), "")
     if group is not None and not needed_family(document)[0] and of_nodes and family(group.value) != of_nodes:
         yield error(group.line, "mcastaddr", f"an {family(group.value)} address, but the nodes have {of_nodes} addresses")

@@ -16,7 +16,7 @@ def node_problems(document: Document) -> list[Problem]:
     """Return the problems of the nodelist, and of the vote settings in the quorum section that must match the nodelist."""
     sections = document.sections("nodelist.node")
     if not sections:
-        return [error(line_of(document, "nodelist."), "nodelist", "there is no node in a nodelist: corosync 3 needs one")]
+        return [error(line_of(document, "nodelist."), "nodelist", "the nodelist is missing or empty: corosync 3 needs one")]
     found = list(_lists(document))
     nodes: list[NodeFacts] = []
     nameless = without_nodeid(document)
@@ -38,7 +38,7 @@ def node_problems(document: Document) -> list[Problem]:
 def _lists(document: Document) -> Iterator[Problem]:
     lists = [each for each in document.sections("nodelist") if any(sub.name == "node" for sub in each.subsections)]
     for again in lists[1:]:
-        why = f"corosync lays these nodes over those of the nodelist in line {lists[0].line}"
+        why = f"these nodes overwrite the nodes of the nodelist in line {lists[0].line}"
         yield error(again.line, "nodelist", why)
 
 
@@ -48,7 +48,7 @@ def _node(document: Document, section: Section) -> Iterator[Problem]:
     if knet and nodeid is not None and nodeid.value.isdecimal() and int(nodeid.value) > KNET_NODEID_MAX:
         yield error(nodeid.line, "node", f"with knet a nodeid is {KNET_NODEID_MAX} at most")
     if section.get("ring0_addr") is None:
-        yield error(section.line, "node-address", "a node without ring0_addr is not counted and not reached")
+        yield error(section.line, "node-address", "a node without ring0_addr is ignored and unreachable")
 
 
 def _twice(nodes: list[NodeFacts]) -> Iterator[Problem]:
@@ -57,7 +57,7 @@ def _twice(nodes: list[NodeFacts]) -> Iterator[Problem]:
     for node in nodes:
         for claim in (("nodeid", str(node.nodeid)), ("name", node.name)):
             if claim in seen:
-                what = f"the {claim[0]} {claim[1]!r} is already that of the node in line {seen[claim]}"
+                what = f"the {claim[0]} {claim[1]!r} is already used by the node in line {seen[claim]}"
                 yield error(node.line, f"duplicate-{claim[0]}", what)
             elif claim[1]:
                 seen[claim] = node.line
@@ -76,7 +76,7 @@ def _links(document: Document, sections: tuple[Section, ...]) -> Iterator[Proble
         if len(own) > 1:
             yield error(section.line, "node-name", "with more than one link every node needs a name")
         else:
-            yield info(section.line, "node-name", "a node without a name: corosync knows it by its address")
+            yield info(section.line, "node-name", "a node without a name: corosync identifies it by its address")
 
 
 def _words(links: tuple[int, ...]) -> str:
@@ -95,8 +95,8 @@ def _votes(document: Document, nodes: list[NodeFacts]) -> Iterator[Problem]:
         yield warning(line_of(document, "quorum.two_node"), "two-node", why)
     last_standing = number(document, "quorum.last_man_standing") and not number(document, "quorum.wait_for_all")
     if last_standing and number(document, "quorum.auto_tie_breaker") and total % 2:
-        why = f"corosync does not start with it and last_man_standing over {total} votes: it needs wait_for_all"
+        why = f"corosync does not start with auto_tie_breaker, last_man_standing and {total} votes unless wait_for_all is set"
         yield error(line_of(document, "quorum.auto_tie_breaker"), "auto-tie-breaker", why)
     if document.get("quorum.device.model") and document.get("quorum.device.votes") is None and total != len(nodes):
-        why = "not all nodes have one vote, so the quorum device must say its votes, too"
+        why = "not all nodes have one vote, so quorum.device.votes must be set"
         yield error(line_of(document, "quorum.device.model"), "quorum-device", why)

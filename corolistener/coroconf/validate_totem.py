@@ -38,13 +38,13 @@ def _version(document: Document) -> Iterator[Problem]:
     elif number(document, "totem.version", -1) != 2:
         yield error(version.line, "totem-version", "totem.version must be 2")
     if number(document, "totem.config_version") == 0:
-        why = "without config_version a node with an old file cannot be told from the others"
+        why = "without config_version a node with an outdated file cannot be detected"
         yield warning(line_of(document, "totem.config_version"), "config-version", why)
     if not document.get("totem.cluster_name"):
-        why = "without cluster_name any other nameless cluster's file would be taken for this one's"
+        why = "without cluster_name the file of any other unnamed cluster would be accepted"
         yield warning(line_of(document, "totem.cluster_name"), "cluster-name", why)
     if document.entry("totem.nodeid") is not None:
-        yield warning(line_of(document, "totem.nodeid"), "totem-nodeid", "ignored: the nodeid is the nodelist's")
+        yield warning(line_of(document, "totem.nodeid"), "totem-nodeid", "ignored: the nodeid comes from the nodelist")
 
 
 def _transport(document: Document, transport: str) -> Iterator[Problem]:
@@ -52,7 +52,7 @@ def _transport(document: Document, transport: str) -> Iterator[Problem]:
     if transport not in TRANSPORTS:
         yield error(line, "transport", f"transport must be one of {', '.join(TRANSPORTS)}")
     elif transport != "knet":
-        yield info(line, "transport", f"{transport} has one link and no encryption; knet is corosync 3's own transport")
+        yield info(line, "transport", f"{transport} has one link and no encryption; knet is corosync 3's default transport")
     mode = document.get("totem.link_mode")
     if mode is not None and mode not in LINK_MODES:
         yield error(line_of(document, "totem.link_mode"), "link-mode", f"link_mode must be one of {', '.join(LINK_MODES)}")
@@ -87,11 +87,11 @@ def _secauth(document: Document) -> Iterator[Problem]:
     words = {"crypto_cipher": "aes256", "crypto_hash": "sha256"} if entry.value == "on" else dict.fromkeys(CRYPTO, "none")
     meant = " and ".join(f"{key}: {value}" for key, value in words.items() if not document.get(f"totem.{key}"))
     if not meant:
-        yield info(entry.line, "secauth", "without effect beside crypto_cipher and crypto_hash: take this line out")
+        yield info(entry.line, "secauth", "overridden by crypto_cipher and crypto_hash: remove this line")
     elif entry.value in ("on", "off"):
         yield info(entry.line, "secauth", f"secauth: {entry.value} is the old way to write {meant}")
     else:
-        yield warning(entry.line, "secauth", f"corosync takes {entry.value!r} for off, that is {meant}: write on, or off")
+        yield warning(entry.line, "secauth", f"corosync treats {entry.value!r} as off, which means {meant}: write on, or off")
 
 
 def _timers(document: Document, transport: str) -> Iterator[Problem]:
@@ -103,7 +103,7 @@ def _timers(document: Document, transport: str) -> Iterator[Problem]:
     if token < LEAST_MS or (not number(document, "totem.token_retransmit") and token / (retransmits + 0.2) < LEAST_MS):
         yield error(line, "token", f"a token of {token} ms is too short for {retransmits} retransmits of {LEAST_MS} ms")
     elif transport == "knet" and token < KNET_STEADY_MS and _ping_timeout(document, token) < PING_STEADY_MS:
-        why = f"a token of {token} ms is unsteady with knet's own ping timers: set knet_ping_timeout to 1000 and"
+        why = f"a token of {token} ms is unstable with knet's default ping timers: set knet_ping_timeout to 1000 and"
         yield warning(line, "token", f"{why} knet_ping_interval to 200 in totem.interface")
     join = number(document, "totem.join")
     consensus = number(document, "totem.consensus") or token * 6 // 5

@@ -116,10 +116,10 @@ def _judged(key: str, path: str) -> tuple[bool, str]:
     elsewhere = [other for other in MAIN if key in KNOWN[other]]
     meant = MEANT.get(path, {}).get(key.lower()) or next((word for word in known if word == key.lower()), "")
     if not meant and elsewhere:
-        return True, f"nobody reads {key!r} {where}: it belongs in {' or '.join(elsewhere)}"
+        return True, f"unknown key {key!r} {where}: it belongs in {' or '.join(elsewhere)}"
     meant = meant or _nearest(key, known)
     if meant:
-        return True, f"nobody reads {key!r} {where}: did you mean {meant!r}?"
+        return True, f"unknown key {key!r} {where}: did you mean {meant!r}?"
     return False, f"neither corosync nor corolistener reads {key!r} {where}"
 
 

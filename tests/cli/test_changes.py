@@ -100,7 +100,7 @@ def test_a_change_that_cost_the_quorum(typed: Type, scene: Scene, root: Path) ->
 def test_a_change_that_could_not_be_undone(typed: Type, scene: Scene, root: Path) -> None:
     _pushed(typed, scene, root)
     scene.play("disk n1 full", "kill n4", "advance 5s")
-    assert "version 2 is not undone yet (the log tells why), although it should be: node 4 was lost" in typed("status").out
+    assert "version 2 is not undone yet (the log shows why the rollback is pending): node 4 was lost" in typed("status").out
     scene.play("disk n1 works", "advance 5s")
     typed("node", "edit", "n2", "--priority", "8")
     assert "rollback:" not in typed("status").out  # the later change did not undo the first one

@@ -278,9 +278,9 @@ def test_without_a_hypervisor_nothing_is_said_of_vms() -> None:
 def test_vms_and_what_a_lost_node_is_believed_by(tmp_path: Path) -> None:
     told = {each.text: each.level for each in looked(vms("test:///default", str(tmp_path), "/nowhere/at/all", "pool:x"))}
     assert told["test:///default answers"] == "ok"
-    assert told["shared storage is there"] == "ok"
+    assert told["the shared storage directory exists"] == "ok"
     assert told["no such directory: VMs on it do not start here"] == "warning"
-    assert told["this node's watchdog is there"] == "ok"
+    assert told["the watchdog device exists"] == "ok"
     [without] = [text for text in told if text.startswith("no fence agent for")]
     assert "no fence agent for c:" in without
 
@@ -308,7 +308,8 @@ def test_a_node_that_cannot_serve_and_old_settings_are_told(typed: Type, daemon:
     daemon.reply = {**daemon.reply, "nodes": nodes, "unusable": "not TOML"}
     said = typed("check").out
     assert (
-        "error    daemon: node 9 cannot become master: it cannot hold what a master holds: device vmbr0: is not there" in said
+        "error    daemon: node 9 cannot become master: it cannot perform the master's duties: device vmbr0: is not there"
+        in said
     )
     assert "warning  daemon: it still runs with the last good settings: systemctl reload corolistener" in said
 

@@ -65,7 +65,7 @@ def test_a_file_that_is_a_mount_cannot_be_replaced(tmp_path: Path) -> None:
     def scene() -> None:
         subprocess.run(["mount", "--bind", str(path), str(path)], check=True)
         [finding] = replaceable(path)
-        assert (finding.level, "a mount of its own" in finding.text) == ("error", True)
+        assert (finding.level, "a mount point" in finding.text) == ("error", True)
 
     in_mounts_of_its_own(scene)
 

@@ -30,11 +30,11 @@ def said(findings: object) -> list[tuple[str, str]]:
 @pytest.mark.parametrize(
     ("votes", "level", "word"),
     [
-        (Votes(True, 3, 2), "ok", "3 votes are here, 2 are needed"),
+        (Votes(True, 3, 2), "ok", "3 votes are present, 2 are needed"),
         (Votes(True, 2, 2), "warning", "if one more node is lost, everything stops"),
         (Votes(True, 1, 1), "ok", "1 votes"),
         (Votes(False, 1, 2), "error", "this node has no quorum: what follows is what it last knew"),
-        (Votes(False, 3, 4), "error", "3 votes are here, 4 are needed"),
+        (Votes(False, 3, 4), "error", "3 votes are present, 4 are needed"),
     ],
 )
 def test_quorum(votes: Votes, level: str, word: str) -> None:
@@ -51,10 +51,10 @@ def test_without_an_answer_nothing_is_said_of_quorum() -> None:
     ("version", "changes", "authentic", "level", "word"),
     [
         ((3, 1, 7), DEBIAN, False, "ok", "3.1.7"),
-        ((3, 1, 7), "", False, "error", f"{FAULTS} are mended, with which every host"),
+        ((3, 1, 7), "", False, "error", f"{FAULTS}, so every host"),
         ((3, 1, 7), "", True, "warning", "a node with the ring's key"),
-        ((3, 1, 10), "", False, "error", "CVE-2026-35091, CVE-2026-35092 are mended"),
-        ((3, 1, 10), "CVE-2026-35092", False, "error", "CVE-2026-35091 are mended"),
+        ((3, 1, 10), "", False, "error", "CVE-2026-35091, CVE-2026-35092, so"),
+        ((3, 1, 10), "CVE-2026-35092", False, "error", "CVE-2026-35091, so"),
         ((3, 2, 0), "", False, "ok", "3.2.0"),
         ((4, 0, 0), "", False, "ok", "4.0.0"),
         ((3, 1, 2), DEBIAN, True, "error", "3.1.3 is the oldest that works"),
@@ -94,14 +94,14 @@ def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest
     conf = CONF.replace("127.0.0.1", "here").replace("203.0.113.4", "far")
     (tmp_path / "hosts").write_text("192.0.2.1 here.example here # far\n")
     [text] = told()
-    assert text.startswith("only a name server knows far: while it is away, corosync can neither start")
+    assert text.startswith("DNS is needed to resolve far: during a DNS outage, corosync can neither start")
     conf = conf.replace("203.0.113.8", "lost")
     [text] = told()
     assert text.startswith("lost cannot be resolved now, so corosync can neither start")
     (tmp_path / "hosts").write_text("192.0.2.1 here far lost ilo-b\n")
     options = (("ip", "ilo-{name}"), ("passwd", "far.example"))
     [text] = told(Agent(("b", 8), "/bin/true", options), Agent((2,), "/bin/true", (("ip", "10.0.0.1"),)))
-    assert text.startswith("only a name server knows ilo-c: while it is away, their nodes cannot be fenced")
+    assert text.startswith("DNS is needed to resolve ilo-c: during a DNS outage, their nodes cannot be fenced")
 
 
 def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,11 +117,11 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
         return list(check_ring.others(found(cmap=joined)))
 
     assert [str(each) for each in told(answered(4, 0.0), answered(8, -1.5))] == [
-        "ok       clock: those of the nodes that answer agree: 4, 8"
+        "ok       clock: in sync with the nodes that responded: 4, 8"
     ]
     fast, slow = told(answered(4, 3600.4), answered(8, -7.2))
-    assert fast.text.startswith("that of node 4 is 3600 s ahead of this one")
-    assert slow.text.startswith("that of node 8 is 7 s behind this one")
+    assert fast.text.startswith("the clock of node 4 is 3600 s ahead of this one")
+    assert slow.text.startswith("the clock of node 8 is 7 s behind this one")
     assert {fast.level, slow.level} == {"warning"}
     why = "refused: the question was not made with this node's key"
     [refused] = told(failures=(("10.0.0.4", why), ("10.0.0.8", "Connection refused")))

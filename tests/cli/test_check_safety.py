@@ -120,13 +120,13 @@ def places(settings: Settings) -> list[str]:
 def test_places_that_others_can_write(tmp_path: Path) -> None:
     state, run, locks, log = (tmp_path / name for name in ("state", "run", "locks", "log"))
     given = Settings(locks=Locks(str(locks)), paths=Paths(str(state), str(run), str(log)))
-    assert places(given) == ["ok : nobody else has put anything where the daemon writes"]
+    assert places(given) == ["ok : the paths that the daemon writes to contain no files of other users"]
     for path in (state, run, locks):
         path.mkdir(mode=0o700)
-    assert places(given) == ["ok : nobody else has put anything where the daemon writes"]
+    assert places(given) == ["ok : the paths that the daemon writes to contain no files of other users"]
     state.chmod(0o755)
     [said] = places(given)
-    assert said.startswith(f"warning {state}: others can look in (mode 0755)")
+    assert said.startswith(f"warning {state}: other users can read this directory (mode 0755)")
     state.chmod(0o777)
     run.chmod(0o777)
     log.symlink_to("/etc/passwd")

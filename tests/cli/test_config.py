@@ -280,7 +280,7 @@ def test_node_list(typed: Type, versions: Path) -> None:
         ],
     )
     assert done.err.count("\n") == 1
-    assert done.err.endswith("; only what corosync.conf says is shown\n")
+    assert done.err.endswith("; showing only the data from corosync.conf\n")
     assert json.loads(typed("node", "list", "--json").out)[1] == {
         "id": 4,
         "name": "",

@@ -130,9 +130,9 @@ def test_while_the_server_is_away_the_events_that_wait_for_it_are_shown(
     settings.write_text(text.replace(f"sqlite:///{store}", url))
     done = typed("events")
     assert (done.status, done.out.count("\n"), done.err.count("\n")) == (1, 3, 1)
-    assert "these are the events of this node that wait for it" in done.err
+    assert "showing only the local events that are queued for the database" in done.err
     monkeypatch.setitem(sys.modules, "psycopg2", None)  # simulate that psycopg2 is not installed
-    assert "install python3-psycopg2; these are the events" in typed("events").err
+    assert "install python3-psycopg2; showing only the local events" in typed("events").err
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to be another user")

@@ -62,7 +62,7 @@ def test_one_that_cannot_say_makes_it_fail(typed: Type, root: Path, agent: str) 
     ("node", "line"),
     [
         ("9", "there is no node '9'"),
-        ("2", "2 nodes of the nodelist are '2'"),
+        ("2", "2 nodes have the id or name '2'"),
         ("a", "no fence agent is configured for node 2"),
     ],
 )

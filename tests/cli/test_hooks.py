@@ -233,7 +233,7 @@ def test_the_shipped_one_works_where_it_lies(root: Path, daemon: Told) -> None:
 def test_install_and_status(typed: Type, libvirt: Path) -> None:
     place = libvirt / "qemu.d/corolistener"
     words = ("--directory", str(libvirt))
-    assert typed("hooks", "status", *words)[:2] == (1, f"{place}: not there: `corolistener hooks install`\n")
+    assert typed("hooks", "status", *words)[:2] == (1, f"{place}: not installed: `corolistener hooks install`\n")
     got = typed("hooks", "install", *words)
     assert (got.status, got.err) == (0, "")
     assert "restart libvirtd" in got.out
@@ -241,7 +241,7 @@ def test_install_and_status(typed: Type, libvirt: Path) -> None:
     assert [path.name for path in libvirt.iterdir()] == ["qemu.d"]
     assert typed("hooks", "status", *words) == (0, f"{place}: there\n", "")
     before = place.stat()
-    assert typed("hooks", "install", *words) == (0, f"{place} is there already\n", "")
+    assert typed("hooks", "install", *words) == (0, f"{place} is already installed\n", "")
     assert place.stat() == before
 
 
@@ -254,7 +254,7 @@ def test_vmmanagers_scripts_find_the_program(typed: Type, libvirt: Path, root: P
     place.parent.mkdir(parents=True)
     place.symlink_to("/no/such/program")
     for out in (f"linked {place} to {program}\n", ""):
-        assert typed(*words) == (0, f"{out}{libvirt}/qemu.d/corolistener is there already\n", "")
+        assert typed(*words) == (0, f"{out}{libvirt}/qemu.d/corolistener is already installed\n", "")
         assert subprocess.run([place, "--version"], capture_output=True, check=False).stdout.startswith(b"corolistener ")
     place.unlink()
     place.write_text("another program")
@@ -268,7 +268,7 @@ def test_one_of_another_version_is_replaced(typed: Type, libvirt: Path) -> None:
     place.write_text(f"#!/bin/sh\n{MARK}, and so on\nexit 1\n")
     words = ("--directory", str(libvirt))
     got = typed("hooks", "status", *words)
-    assert (got.status, "of another version" in got.out) == (1, True)
+    assert (got.status, "outdated" in got.out) == (1, True)
     assert typed("hooks", "install", *words) == (0, f"wrote {place}\n", "")
     assert typed("hooks", "status", *words).status == 0
 
@@ -281,10 +281,10 @@ def test_somebody_elses_file_is_left_alone(typed: Type, libvirt: Path, content: 
     words = ("--directory", str(libvirt))
     got = typed("hooks", "install", *words)
     assert (got.status, got.out) == (1, "")
-    assert f"{place} is not of corolistener's making" in got.err
+    assert f"{place} was not created by corolistener" in got.err
     assert place.read_bytes() == content
     got = typed("hooks", "status", *words)
-    assert (got.status, got.out) == (1, f"{place}: not of corolistener's making\n")
+    assert (got.status, got.out) == (1, f"{place}: not created by corolistener\n")
 
 
 def test_where_libvirt_is_not(typed: Type, tmp_path: Path) -> None:

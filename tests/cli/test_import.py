@@ -84,7 +84,7 @@ def test_the_others_are_told_how_to_follow(typed: Type, root: Path, daemon: Told
     assert got.status == 3
     assert "  corolistener join 10.0.0.1\n" in got.out
     assert "corolistener does not run yet on node 2" in got.out
-    assert "`corolistener import` again continues from here" in got.err
+    assert "run `corolistener import` again to continue" in got.err
 
 
 def test_what_was_written_is_undone_if_a_step_fails(typed: Type, root: Path) -> None:

@@ -77,7 +77,7 @@ def test_an_incident_has_no_end_while_a_vm_waits(typed: Type, store: Path) -> No
     Chronicled(store, *BEGIN).play("kill n4 n5", "advance 60s")
     report = told(typed, "last")
     assert (report["ms"], costs(report)) == (None, [("db", 5, None, "lost")])
-    assert "no node takes it: it may not run there (3 nodes)" in report["text"]
+    assert "no node can take it: it may not run there (3 nodes)" in report["text"]
 
 
 def test_a_node_that_comes_back_during_the_incident_is_in_its_timeline(typed: Type, store: Path) -> None:
@@ -125,10 +125,10 @@ def test_why_answers_for_the_past(typed: Type, store: Path) -> None:
     assert "n2 is master" in typed("why", "master", "--at", during).out
     assert "before, node 1 was master" in typed("why", "master", "--at", during).out
     assert "db is running on n5" in typed("why", "vm", "db", "--at", before).out
-    assert "it is not proven yet" in typed("why", "vm", "db", "--at", during).out
+    assert "waiting for proof" in typed("why", "vm", "db", "--at", during).out
     assert "its fence agent switched it off" in typed("why", "node", "n1", "--at", during).out
     assert "because an operator asked for it" in typed("why", "vm", "web", "--at", "0s").out
     lines = typed("why", "vm", "db", "--at", "0s").out.splitlines()
     assert lines[2].endswith("it belongs on node 4, because node 5 was lost")
-    assert lines[3].startswith("  node 4 won: the most memory is left there; it needs 8 GiB")
+    assert lines[3].startswith("  node 4 won: that node has the most free memory; it needs 8 GiB")
     assert lines[4] == "  excluded, with at least as much free memory: it may not run there (1 node)"

@@ -86,7 +86,7 @@ def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
         assert asked.wait(60) == 0
     said = os.read(ours, 65536).decode()
     assert "Name of the cluster [VMmanager]: " in said
-    assert "Cloud IP with its mask, as 192.0.2.10/24 [none]: " in said
+    assert "Cloud IP with its mask, e.g. 192.0.2.10/24 [none]: " in said
     assert "Ring address" not in said
     assert "cluster lab, this node at" in said
     with subprocess.Popen([*words, "--yes", "--address", own_address()], stdin=theirs, stdout=theirs, stderr=theirs) as asked:
@@ -114,7 +114,7 @@ def test_a_cluster_that_is_here_is_never_replaced(typed: Type, root: Path) -> No
     (root / "corosync.conf").write_bytes(text)
     got = typed("init", "--name", "new")
     assert got.status == 1
-    assert "is that of cluster 'old'" in got.err
+    assert "belongs to cluster 'old'" in got.err
     assert f"stop corosync and move {root}/corosync.conf away" in got.err
     (root / "corosync.conf").write_bytes(b"totem {\n")
     assert "correct it, or move it away" in typed("init").err
@@ -136,7 +136,7 @@ def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path
         (["--address", "localhost"], "other nodes cannot reach"),
         (["--address", "OWN", "--cloud-ip", "10.0.0.5"], "expected an address with its mask"),
         (["--address", "OWN", "--cloud-ip", "10.0.0.5/24", "--device", "none0"], "there is no device none0"),
-        (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "take it out of the network settings"),
+        (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "remove it from the network settings"),
         (["--address", "OWN", "--unit", "x.service"], "exists and is kept: set [service] unit there"),
         (["--address", "OWN", "--shared-storage", "/srv"], "--shared-storage needs --vms"),
         (["--address", "OWN", "--name", "two\nlines"], "cannot write"),

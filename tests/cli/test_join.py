@@ -84,7 +84,7 @@ def test_a_fresh_machine_joins(typed: Type, root: Path, member: Member, daemon: 
     before = contents(root)
     again = typed("join", "10.255.255.254")
     assert (again.status, "none is changed" in again.out) == (0, True)
-    assert "is that of cluster 'VMmanager'" in typed("join", "10.255.255.253").err
+    assert "belongs to cluster 'VMmanager'" in typed("join", "10.255.255.253").err
     assert contents(root) == before
 
 

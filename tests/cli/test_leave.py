@@ -54,7 +54,7 @@ def test_a_node_that_the_others_need_stays(typed: Type, daemon: Told) -> None:
         assert got.status == 1
         assert why in got.err
     daemon.reply = status(3, 2, quorate=False)
-    assert "type `corolistener node remove 3` where the quorum is" in typed("leave").err
+    assert "type `corolistener node remove 3` on a quorate node" in typed("leave").err
     daemon.reply = status(3)
     assert "node 3 is the whole cluster" in typed("leave").err
     daemon.reply = status(3, 2, panic={"reason": "fire", "node": 2, "at": "2026-01-01T00:00:00+00:00"})

@@ -49,9 +49,9 @@ def test_a_lost_node_is_confirmed_by_id_or_name(typed: Type, daemon: Told) -> No
 @pytest.mark.parametrize(
     ("words", "asked", "now", "later"),
     [
-        (("fence", "--confirm", "9"), ("fence-confirm", {"node": 9}), "to run nothing", "as soon as a quorum"),
-        (("panic", "--reason", "smoke"), ("panic", {"reason": "smoke"}), "there is panic", "as soon as a quorum"),
-        (("recover",), ("recover", {}), "the panic is over", "as soon as a quorum"),
+        (("fence", "--confirm", "9"), ("fence-confirm", {"node": 9}), "to run nothing", "once a quorum"),
+        (("panic", "--reason", "smoke"), ("panic", {"reason": "smoke"}), "panic mode is on", "as soon as a quorum"),
+        (("recover",), ("recover", {}), "the panic is over", "once a quorum"),
     ],
 )
 def test_what_is_not_in_force_yet_is_said_so(
@@ -158,6 +158,6 @@ def test_what_is_owed_is_said_with_its_proof() -> None:
     }
     assert [text for label, text in status.facts(told) if label == "owed"] == [
         "3 VMs of node 9, which is gone; no proof yet that it runs nothing",
-        "1 VM of node 13, which is gone; proven: an operator says so",
+        "1 VM of node 13, which is gone; proven: confirmed by an operator",
     ]
     assert {each.value for each in ProofKind} == set(render.PROOF)

@@ -84,7 +84,7 @@ def test_watch_prints_changes_and_outlasts_the_daemon(
         ("votes -1", "expected a number of votes"),
         ("debug cor info", "unknown room 'cor'; did you mean 'core'?"),
         ("leave --remove --no-wait", "not allowed with"),
-        ("--watch", "--watch belongs to -l"),
+        ("--watch", "--watch must be used with -l"),
     ],
 )
 def test_a_wrong_command_gets_one_line(typed: Type, words: str, said: str) -> None:

@@ -44,9 +44,9 @@ def test_where_it_differs(journal: Path, capsys: pytest.CaptureFixture[str]) -> 
     journal.write_text(re.sub(r'"elected"(?!:)', '"retried"', journal.read_text(), count=1))
     assert main(["replay", str(journal)]) == 1
     out = capsys.readouterr().out
-    assert out.count("DECIDED OTHERWISE") == 1
+    assert out.count("DIFFERENT DECISION") == 1
     assert [line.split("reason=")[1] for line in out.splitlines() if "HoldAddress" in line] == ["retried)", "elected)"]
-    assert "1 of them decided otherwise" in out
+    assert "1 with different decisions" in out
     assert main(["replay", str(journal), "--json"]) == 1
     assert sum("recorded" in json.loads(line) for line in capsys.readouterr().out.splitlines()) == 1
 

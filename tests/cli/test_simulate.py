@@ -19,7 +19,7 @@ def test_a_story_as_a_timeline(capsys: pytest.CaptureFixture[str]) -> None:
     assert out.startswith("Two of five nodes die at once")
     assert "> kill n1 n2\n" in out
     assert "     5.731  n3   puts the cloud IP on its device: it became master\n" in out
-    assert out.endswith(f"holds: everything goes as written in {STORY}\n")
+    assert out.endswith(f"holds: the output matches {STORY}\n")
 
 
 def test_a_story_that_goes_otherwise(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -27,7 +27,7 @@ def test_a_story_that_goes_otherwise(tmp_path: Path, capsys: pytest.CaptureFixtu
     path.write_text(STORY.read_text().replace("n3 service-waits former=1", "n3 service-waits former=2"))
     assert main(["simulate", str(path)]) == 1
     out = capsys.readouterr().out
-    assert f"DOES NOT HOLD: {path}:18: what follows is not what is written\n" in out
+    assert f"DOES NOT HOLD: {path}:18: the output differs from the scenario\n" in out
     assert "  - n3 service-waits former=2 ms=7130\n  + n3 service-waits former=1 ms=7130\n" in out
     assert out.endswith("DOES NOT HOLD: 1 of 3 blocks\n")
 
@@ -41,7 +41,7 @@ def test_a_story_without_expectations(tmp_path: Path, capsys: pytest.CaptureFixt
     assert "     0.900  ***  cut n3\n" in out
     assert "***  power-off n1\n" in out
     assert "***  power-off n1 ends\n" in out
-    assert out.endswith("holds: the story expects nothing; no promise was broken\n")
+    assert out.endswith("holds: the scenario has no expected output; no invariant was violated\n")
 
 
 def test_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
@@ -60,7 +60,7 @@ def test_a_seed_twice_is_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     assert first == capsys.readouterr().out
     assert first.startswith("seed 7: 3 nodes, ")
     assert "  ***  " in first
-    assert "holds: no promise was broken" in first
+    assert "holds: no invariant was violated" in first
 
 
 def test_a_seed_that_breaks_a_promise(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -98,8 +98,8 @@ def test_what_is_no_story(tmp_path: Path, capsys: pytest.CaptureFixture[str], te
 @pytest.mark.parametrize(
     ("words", "error"),
     [
-        ([], "simulate needs either a story FILE or --seed N"),
-        (["story", "--seed", "1"], "simulate needs either a story FILE or --seed N"),
+        ([], "simulate needs either a scenario FILE or --seed N"),
+        (["story", "--seed", "1"], "simulate needs either a scenario FILE or --seed N"),
         (["--seed", "x"], "argument --seed: expected a whole number, found 'x'"),
         (["--seed", "1", "--nodes", "1"], "argument --nodes: expected 2 to 30 nodes, found 1"),
         (["--seed", "1", "--hours", "nan"], "argument --hours: expected hours, more than 0 and at most 24, found 'nan'"),

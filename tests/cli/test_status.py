@@ -68,7 +68,7 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
     assert facts["mode"].startswith("stopped deciding")
     assert (facts["cloud IP"], facts["service"]) == ("none is configured", "in-doubt, lock files: none")
     assert facts["config"].endswith("this node's file is version 2 (abababab); a new version is offered to the members")
-    assert facts["not understood"].startswith("4 ")
+    assert facts["undecodable"].startswith("4 ")
 
 
 def test_an_older_member_holds_the_protocol_level_back() -> None:
@@ -101,10 +101,10 @@ def test_what_a_node_cannot_do_and_old_settings_are_told(daemon: Told, typed: Ty
     daemon.reply["unusable"] = "corolistener.toml:3: not TOML"
     daemon.reply["nodes"][1].update(eligible=False, why=["cannot-serve"], unable="lock directory /tmp: Read-only file system")
     lines = typed("status").out.splitlines()
-    assert lines[-2].endswith("it cannot hold what a master holds: lock directory /tmp: Read-only file system")
-    assert "settings:     the last good ones are used: corolistener.toml:3: not TOML" in lines
+    assert lines[-2].endswith("it cannot perform the master's duties: lock directory /tmp: Read-only file system")
+    assert "settings:     using the last good settings: corolistener.toml:3: not TOML" in lines
     del daemon.reply["nodes"][1]["unable"]  # a daemon of an older version
-    assert typed("status").out.splitlines()[-2].endswith("it cannot hold what a master holds")
+    assert typed("status").out.splitlines()[-2].endswith("it cannot perform the master's duties")
 
 
 def test_every_code_of_the_core_has_words() -> None:

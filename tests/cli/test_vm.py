@@ -221,12 +221,16 @@ def test_a_name_that_looks_like_an_option(typed: Type, scene: Scene) -> None:
 def test_migrate_and_relocate(typed: Type, scene: Scene, root: Path) -> None:
     assert typed("vm", "migrate", "web", "--to", "n2") == (
         0,
-        "web goes from n1 to n2\nweb is running on n1; migrates to n2\nweb runs on n2\n",
+        "web is moving from n1 to n2\nweb is running on n1; migrates to n2\nweb runs on n2\n",
         "",
     )
     assert vm(scene, root, "web")["generation"] == 1
     done = typed("vm", "relocate", "web", "--to", "1")
-    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1]) == (0, "web goes from n2 to n1", "web runs on n1")
+    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1]) == (
+        0,
+        "web is moving from n2 to n1",
+        "web runs on n1",
+    )
     assert "is stopped here, to be started on n1" in done.out
     assert vm(scene, root, "web")["generation"] == 2
     assert typed("vm", "migrate", "web", "--to", "n1") == (1, "", "corolistener: web is on node 1 already\n")
@@ -242,13 +246,18 @@ def test_a_migration_that_fails_says_why(typed: Type, scene: Scene, root: Path) 
 
 def test_stop_start_and_start_elsewhere(typed: Type, scene: Scene, root: Path) -> None:
     done = typed("vm", "stop", "db")
-    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1], done.err) == (0, "db is to stop", "db is off", "")
+    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1], done.err) == (
+        0,
+        "db will be stopped",
+        "db is off",
+        "",
+    )
     assert "db    n3    off      1    8 GiB" in typed("vm", "list").out
     done = typed("vm", "start", "db")
     assert (done.status, done.out.splitlines()[-1]) == (0, "db runs on n3")
     assert typed("vm", "stop", "db", "--force").status == 0
     done = typed("vm", "start", "db", "--on", "n2")
-    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1]) == (0, "db is to run on n2", "db runs on n2")
+    assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1]) == (0, "db will start on n2", "db runs on n2")
     assert vm(scene, root, "db")["node"] == 2
     assert typed("vm", "start", "db", "--on", "3").err.startswith("corolistener: db is on node 2: ")
 
@@ -258,17 +267,17 @@ def test_a_start_that_comes_to_nothing(typed: Type, scene: Scene) -> None:
     done = typed("vm", "start", "web")
     assert (done.status, done.err.count("\n")) == (1, 1)
     assert "internal error, given up" in done.err
-    assert "tried in vain on " in done.out + done.err
+    assert "failed to run on " in done.out + done.err
 
 
 def test_what_is_not_done_in_time_goes_on(typed: Type, scene: Scene) -> None:
     scene.play("hang n3 vm-shutdown")
     done = typed("vm", "stop", "db", "--timeout", "0.2")
-    assert (done.status, done.out) == (3, "db is to stop\ndb is running on n3\n")
+    assert (done.status, done.out) == (3, "db will be stopped\ndb is running on n3\n")
     assert done.err == (
-        "corolistener: not done after 0.2 s, it goes on: db is running on n3; `corolistener vm show db` tells more\n"
+        "corolistener: not done after 0.2 s, still in progress: db is running on n3; `corolistener vm show db` shows details\n"
     )
-    assert typed("vm", "start", "web", "--no-wait") == (0, "web is to run on n1\n", "")
+    assert typed("vm", "start", "web", "--no-wait") == (0, "web will start on n1\n", "")
 
 
 def test_who_stops_waiting_stops_nothing_else(scene: Scene, root: Path) -> None:
@@ -278,14 +287,14 @@ def test_who_stops_waiting_stops_nothing_else(scene: Scene, root: Path) -> None:
     process = subprocess.Popen(interruptible, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
         assert process.stdout is not None
-        assert [process.stdout.readline(), process.stdout.readline()] == ["db is to stop\n", "db is running on n3\n"]
+        assert [process.stdout.readline(), process.stdout.readline()] == ["db will be stopped\n", "db is running on n3\n"]
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=60)
     finally:
         process.kill()
         process.wait()
     assert (process.returncode, err.count("\n")) == (130, 1)
-    assert err.startswith("corolistener: nobody waits any longer, but it goes on: db is running on n3")
+    assert err.startswith("corolistener: stopped waiting, but the operation continues: db is running on n3")
     scene.play("works n3 vm-shutdown", "advance 60s")
     assert vm(scene, root, "db")["on"] is False
 
@@ -298,7 +307,7 @@ def test_on_a_terminal_progress_is_one_line(scene: Scene, root: Path) -> None:
     shown = os.read(ours, 65536).decode()
     os.close(ours)
     assert done.stderr == b""
-    assert shown.startswith("web goes from n1 to n2\r\n\r\x1b[Kweb is running on n1")
+    assert shown.startswith("web is moving from n1 to n2\r\n\r\x1b[Kweb is running on n1")
     assert shown.endswith("\r\x1b[Kweb runs on n2\r\n")
 
 
@@ -322,7 +331,7 @@ def test_wishes_that_contradict_each_other_are_refused_when_they_are_said(typed:
     assert typed("vm", "set", "ghost", "--manage", "yes", "--together", "g", "--apart", "g").err.startswith(
         "corolistener: ghost cannot"
     )
-    assert "nothing else can be wanted" in typed("vm", "set", "web", "--manage", "no", "--priority", "3").err
+    assert "cannot be combined" in typed("vm", "set", "web", "--manage", "no", "--priority", "3").err
     assert scene.node.log.lines == [("request", {"verb": "vm-set", "uid": "0", "pid": str(os.getpid())})] * 2
 
 
@@ -345,7 +354,7 @@ def test_drain_and_maintenance(typed: Type, scene: Scene, root: Path) -> None:
     done = typed("drain", "n3")
     assert (done.status, done.err) == (0, "")
     assert done.out.splitlines() == [
-        "n3 is given no VMs any more, and its own move off",
+        "n3 no longer accepts VMs, and its VMs are being moved off",
         *[line for line in done.out.splitlines() if line.startswith("1 of 1 VM left on n3")],
         "n3 is in maintenance, and nothing runs there",
     ]
@@ -387,13 +396,13 @@ def test_a_drain_says_what_cannot_go(typed: Type, scene: Scene) -> None:
     scene.play("vm create big memory=14G on n2", "settle")
     done = typed("drain", "n2")
     why = "1 of 1 VM left on n2; big: not enough memory (2 nodes)"
-    assert (done.status, done.err) == (1, f"corolistener: {why}; the cluster tries again\n")
+    assert (done.status, done.err) == (1, f"corolistener: {why}; the cluster will retry\n")
 
 
 def test_a_drain_ends_with_the_reason_if_migrations_fail_again(typed: Type, scene: Scene) -> None:
     scene.play("hang n1 vm-migrate-fails")
     done = typed("drain", "n1")
-    assert (done.status, "; web: " in done.err, done.err.endswith("; the cluster tries again\n")) == (1, True, True), done.err
+    assert (done.status, "; web: " in done.err, done.err.endswith("; the cluster will retry\n")) == (1, True, True), done.err
 
 
 def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Scene, root: Path) -> None:
@@ -406,10 +415,10 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
     assert "not relocatable: no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
-    assert "1 VM: it runs, and no other node could start it" in typed("status").out
+    assert "1 VM: running, but no other node could start it" in typed("status").out
     settings = Settings(paths=Paths(run=str(root / "run")), vms=Vms(uri="qemu:///system"))
     (found,) = check_vms.needs(Found(settings, None, None))
-    assert (found.level, found.text.startswith("1 VM: it runs, and no other node could start it")) == ("warning", True)
+    assert (found.level, found.text.startswith("1 VM: running, but no other node could start it")) == ("warning", True)
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
     assert "there is no bridge vmbr7" in next(iter(check_vms.needs(Found(settings, None, None)))).text
     done = typed("drain", "n1")
@@ -422,7 +431,7 @@ def test_fence_waits_for_the_proof(typed: Type, scene: Scene) -> None:
     done = typed("fence", "n3", "--timeout", "1")
     said = "its fence agent failed: n1: exit 1: connection refused"
     assert (done.status, f"node 3 is not proven to be off yet; {said}" in done.out) == (3, True)
-    assert f"owed: it is not proven yet that its node runs nothing; {said}" in typed("vm", "list").out
+    assert f"owed: waiting for proof that its lost node runs no VMs; {said}" in typed("vm", "list").out
     assert said in typed("status").out
     scene.play("agent n3 works")
     done = typed("fence", "n3")

@@ -132,7 +132,7 @@ def test_closing_reports_messages_that_may_be_lost(tmp_path: Path) -> None:
 def test_a_silent_daemon_does_not_hang_its_clients(tmp_path: Path) -> None:
     asked = threading.Event()
     with answering(tmp_path / "s", lambda _: asked.wait(30)) as path:
-        with pytest.raises(ClientError, match=r"says nothing for 0\.1 s"):
+        with pytest.raises(ClientError, match=r"did not respond for 0\.1 s"):
             Client(path, timeout_s=0.1).status()
         asked.set()
 

@@ -201,5 +201,5 @@ def test_two_nodes_keep_their_quorum_of_one() -> None:
 
 def test_an_error_that_nobody_can_correct_alone_is_refused() -> None:
     text = conf().replace(b"provider: corosync_votequorum", b"provider: other")
-    with pytest.raises(ConfigError, match=r"corosync knows no quorum\.provider but corosync_votequorum; correct this first"):
+    with pytest.raises(ConfigError, match=r"corosync supports is corosync_votequorum; correct this first"):
         imported(parse(text), NodeId(7), "db1")
