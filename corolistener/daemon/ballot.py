@@ -2,23 +2,11 @@
 
 import asyncio
 import contextlib
-from typing import NamedTuple
 
 from corolistener.daemon.clock import now
 from corolistener.daemon.sessions import Frame, Request, Session, Sessions
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import one_line, shown, yes_in
-
-
-class Veto(NamedTuple):
-    """A local program that voted against the shutdown of this node, or did not vote in time."""
-
-    name: str
-    pid: int
-    reason: str
-
-    def __str__(self) -> str:
-        return f"{self.name or 'a program'} (pid {self.pid}): {self.reason}"
+from corolistener.wire.control.cman import Veto, shutdown_reply_in
 
 
 class Ballot:
@@ -69,13 +57,12 @@ class Ballot:
             self._news.set()
 
     async def _reply(self, request: Request) -> Frame:
-        session, yes, reason = request.session, yes_in(request.args, "yes"), request.args.get("reason") or "no reason given"
-        if not isinstance(reason, str):
-            raise RequestRefused("bad-request", f"reason: expected text, found {shown(reason)}")
+        session = request.session
+        yes, reason = shutdown_reply_in(request.args)
         if not session.voter:
             raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
         counted = session in self._awaited
         if counted and not yes:
-            self._vetoes.append(Veto(session.name, session.peer.pid, one_line(reason)))
+            self._vetoes.append(Veto(session.name, session.peer.pid, reason))
         self._answered(session)
         return {"counted": counted}

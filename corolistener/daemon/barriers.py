@@ -8,13 +8,11 @@ from functools import partial
 from corolistener.core.status.outlook import Outlook
 from corolistener.daemon.port_ring import Entry, PortRing, disallowed, no_corosync
 from corolistener.daemon.port_table import BarrierEnded, Outcome
-from corolistener.daemon.sessions import Frame, Request, Sessions, name_in, number_in
+from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import WHOLE_MOST
+from corolistener.wire.control.programs import barrier_in
 from corolistener.wire.ports import Reached, Withdrawn
 
-NODES_MOST = 128
-"""Maximum number of nodes at a barrier: corosync's CPG_MEMBERS_MAX."""
 WAITING_MOST = 128
 """Maximum number of barriers at which the programs of one node may wait at a time. Root may use twice as many."""
 End = tuple[int, ...] | RequestRefused
@@ -31,9 +29,7 @@ class Barriers:
         ring.on_outcome.append(self._happened)
 
     async def _barrier(self, request: Request) -> Frame:
-        args, name = request.args, name_in(request.args)
-        count = 0 if args.get("count") is None else number_in(args, "count", 1, NODES_MOST)
-        limit_s = None if args.get("timeout_ms") is None else number_in(args, "timeout_ms", 0, WHOLE_MOST) / 1000
+        name, count, limit_s = barrier_in(request.args)
         try:
             async with asyncio.timeout(limit_s):
                 members = (await self._ring.known()).members

@@ -15,7 +15,7 @@ from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire import values
-from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.arguments import choice_in
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2
@@ -35,10 +35,7 @@ class Debugging:
         sessions.on_publish.append(self._published)
 
     async def _debug(self, request: Request) -> Frame:
-        for name, known in (("room", list(ROOMS)), ("level", list(LEVELS))):
-            if request.args.get(name) not in known:
-                raise RequestRefused("bad-request", f"{name}: one of {', '.join(known)}, not {shown(request.args.get(name))}")
-        room, level = request.args["room"], request.args["level"]
+        room, level = choice_in(request.args, "room", list(ROOMS)), choice_in(request.args, "level", list(LEVELS))
         if room == "corosync":
             await detached(partial(_set_in_corosync, level))
         self._levels[room] = LEVELS[level]

@@ -4,16 +4,13 @@ import asyncio
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Annotated
-
-import msgspec
 
 from corolistener.daemon.port_ring import ENTRY_COST, Entry, PortRing, disallowed
 from corolistener.daemon.port_table import Arrived, Outcome, PortChanged
-from corolistener.daemon.sessions import Frame, Request, Session, Sessions, name_in, number_in
+from corolistener.daemon.sessions import Frame, Request, Session, Sessions
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import one_line
-from corolistener.wire.control.frames import CLIENT, MESSAGE_MOST, PORT_MOST, RING_S
+from corolistener.wire.control.frames import CLIENT, RING_S
+from corolistener.wire.control.programs import message_of, name_in, port_in
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024
@@ -21,14 +18,6 @@ AHEAD = 256 * 1024
 AHEAD_MOST = 16 << 20
 """Hard limit for undelivered messages in bytes; above it, messages are refused. Each session may add one message beyond AHEAD,
 so only hundreds of senders can reach this limit."""
-
-
-class _Message(msgspec.Struct):
-    """The frame of a message (wire/control)."""
-
-    send: Annotated[int, msgspec.Meta(ge=1, le=PORT_MOST)]
-    data: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_MOST)]
-    node: Annotated[int, msgspec.Meta(ge=1, lt=2**32)] | None = None
 
 
 @dataclass(slots=True)
@@ -61,7 +50,7 @@ class Ports:
         ring.on_outcome.append(self._happened)
 
     async def _bind(self, request: Request) -> Frame:
-        session, port = request.session, number_in(request.args, "port", 1, PORT_MOST)
+        session, port = request.session, port_in(request.args)
         if "name" in request.args:
             session.name = name_in(request.args)
         if self._ring.me in (await self._ring.known()).disallowed:
@@ -78,7 +67,7 @@ class Ports:
         return {}
 
     async def _unbind(self, request: Request) -> Frame:
-        port = number_in(request.args, "port", 1, PORT_MOST)
+        port = port_in(request.args)
         if port not in request.session.ports:
             raise RequestRefused("not-bound", f"this session has not bound port {port}")
         await _in_time(self._release(request.session, {port}))
@@ -101,7 +90,7 @@ class Ports:
         return done
 
     async def _listeners(self, request: Request) -> Frame:
-        port = number_in(request.args, "port", 1, PORT_MOST)
+        port = port_in(request.args)
         members = (await self._ring.known()).members
         return {"nodes": [node for node in members if self._ring.table.listens(node, port)]}
 
@@ -159,14 +148,6 @@ class Ports:
         elif isinstance(outcome, Arrived) and (owner := self._owners.get(outcome.messages.port)) is not None:
             node, messages = outcome
             owner.push({"event": "MESSAGES", "port": messages.port, "node": node, "uid": messages.uid, "data": messages.data})
-
-
-def message_of(frame: Frame) -> _Message:
-    """Return the checked content of a frame with the key `send`. Raises RequestRefused `bad-request`."""
-    try:
-        return msgspec.convert(frame, _Message)
-    except (msgspec.ValidationError, UnicodeError) as error:
-        raise RequestRefused("bad-request", one_line(f"send: {error}")) from None
 
 
 def _refuse(session: Session, stream: _Stream, refusal: RequestRefused) -> None:

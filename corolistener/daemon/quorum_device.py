@@ -10,10 +10,11 @@ from corolistener.corosync import votequorum
 from corolistener.corosync.errors import Access, CsError, Exist, MessageError, TryAgain
 from corolistener.corosync.values import RingId
 from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
-from corolistener.daemon.sessions import Frame, Request, Sessions, name_in, number_in
+from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.effects.hanging_call import started
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.arguments import yes_in
+from corolistener.wire.control.programs import device_frame, device_in
 
 CALL_S, AGAIN_S = 30.0, 0.02
 Call = Callable[[VoteQuorum], Frame]
@@ -52,8 +53,7 @@ class QuorumDevice:
         return result
 
     async def _register(self, request: Request) -> Frame:
-        name = name_in(request.args)
-        votes = None if request.args.get("votes") is None else number_in(request.args, "votes", 1, 2**32 - 1)
+        name, votes = device_in(request.args)
 
         def register(handle: VoteQuorum) -> Frame:
             info = handle.getinfo(0)
@@ -74,9 +74,7 @@ class QuorumDevice:
         return await self._call(register)
 
     async def _poll(self, request: Request) -> Frame:
-        alive = request.args.get("alive")
-        if not isinstance(alive, bool):
-            raise RequestRefused("bad-request", f"alive: expected true or false, found {shown(alive)}")
+        alive = yes_in(request.args, "alive")
 
         def poll(handle: VoteQuorum) -> Frame:
             name = _name(handle)
@@ -140,9 +138,8 @@ def _described(handle: VoteQuorum) -> Frame:
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         return {"device": None}
-    alive = Flag.QDEVICE_ALIVE in info.flags
-    state = {"alive": alive, "voting": Flag.QDEVICE_CAST_VOTE in info.flags, "members": sorted(_nodelist(handle).nodes)}
-    return {"device": {"name": info.qdevice_name, "votes": info.qdevice_votes, **state}}
+    alive, voting = Flag.QDEVICE_ALIVE in info.flags, Flag.QDEVICE_CAST_VOTE in info.flags
+    return device_frame(info.qdevice_name, info.qdevice_votes, alive, voting, _nodelist(handle).nodes)
 
 
 def _not_configured() -> RequestRefused:

@@ -5,13 +5,11 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.arguments import yes_in
 from corolistener.wire.control.frames import ADMIN
+from corolistener.wire.control.programs import name_in
 
 Frame = dict[str, Any]
-NAME_MOST = 64
-"""Maximum length in bytes of the name of a program, a barrier or a quorum device."""
 
 
 class Peer(NamedTuple):
@@ -113,9 +111,7 @@ class Sessions:
             callback(event)
 
     async def _subscribe(self, request: Request) -> Frame:
-        session, voter = request.session, request.args.get("voter", True)
-        if not isinstance(voter, bool):
-            raise RequestRefused("bad-request", f"voter: expected true or false, found {shown(voter)}")
+        session, voter = request.session, yes_in(request.args, "voter", True)
         if "name" in request.args:
             session.name = name_in(request.args)
         if not session.subscribed:
@@ -138,19 +134,3 @@ def _described(session: Session) -> Frame:
         "subscribed": session.subscribed,
         "voter": session.voter,
     }
-
-
-def name_in(args: Frame) -> str:
-    """Return the argument `name`. Raises RequestRefused `bad-request`."""
-    name = args.get("name")
-    if not isinstance(name, str) or not name.isprintable() or not 0 < len(name.encode()) <= NAME_MOST:
-        raise RequestRefused("bad-request", f"name: expected one line of 1 to {NAME_MOST} bytes, found {shown(name)}")
-    return name
-
-
-def number_in(args: Frame, name: str, least: int, most: int) -> int:
-    """Return an argument that is a whole number. Raises RequestRefused `bad-request`."""
-    value = args.get(name)
-    if type(value) is not int or not least <= value <= most:
-        raise RequestRefused("bad-request", f"{name}: expected a whole number from {least} to {most}, found {shown(value)}")
-    return value

@@ -14,14 +14,14 @@ from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.status import vote_plans
 from corolistener.corosync.errors import Busy, CsError
 from corolistener.daemon import tracker
-from corolistener.daemon.ballot import Ballot, Veto
+from corolistener.daemon.ballot import Ballot
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.daemon.votes import VoteRequests
 from corolistener.effects import units
 from corolistener.effects.hanging_call import detached
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
-from corolistener.wire.control.arguments import yes_in
+from corolistener.wire.control.cman import Veto, leave_frame, leave_in
 
 VOTE_SHARE = 0.6
 """The maximum fraction of corosync's shutdown timeout that is spent on the vote when corosync initiates the shutdown. The rest
@@ -65,8 +65,7 @@ class Shutdown:
     # The request `leave`
 
     async def _leave(self, request: Request) -> Frame:
-        removed, forced = yes_in(request.args, "removed"), yes_in(request.args, "forced")
-        drain, wait = yes_in(request.args, "drain", False), yes_in(request.args, "wait", True)
+        removed, forced, drain, wait = leave_in(request.args)
         if self.begun():
             raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
         if self._node.pump.broken is not None:
@@ -88,7 +87,7 @@ class Shutdown:
         ending = self._start(self._end_corosync(forced))
         if wait and (why := await asyncio.shield(ending)):
             raise RequestRefused("vetoed", str(why))
-        return {"overruled": [veto._asdict() for veto in overruled]}
+        return leave_frame(overruled)
 
     async def _end_corosync(self, forced: bool) -> str:
         """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""

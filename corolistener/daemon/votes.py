@@ -17,7 +17,8 @@ from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
 from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import node_in, shown, yes_in
+from corolistener.wire.control.arguments import node_in, yes_in
+from corolistener.wire.control.cman import kill_reason_in, votes_in
 
 WAIT_S, LOOK_S = 25.0, 0.05
 """Seconds that a request waits for the other nodes, and seconds between two checks."""
@@ -74,10 +75,10 @@ class VoteRequests:
 
     async def _votes(self, request: Request) -> Frame:
         node = node_in(request.args, "node", optional=True) or self._node.config.me
-        return await self.assign({node: _votes_in(request.args)}, request.progress)
+        return await self.assign({node: votes_in(request.args)}, request.progress)
 
     async def _expected(self, request: Request) -> Frame:
-        votes = _votes_in(request.args)
+        votes = votes_in(request.args)
         answer = await self.assign(vote_plans.for_expected(self.changeable(), votes), request.progress)
         roster, text = await self._in_force()
         document = parse(text)
@@ -98,7 +99,7 @@ class VoteRequests:
         return await self._change(PushText(text), request.progress)
 
     async def _kill(self, request: Request) -> Frame:
-        node, reason = node_in(request.args, "node"), _reason_in(request.args)
+        node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
         vote_plans.check_kill(self._node.core.roster(), node, yes_in(request.args, "forced", False))
         ring = self._node.status().ring
         await _corosync(partial(membership.kill, node, reason))
@@ -123,19 +124,3 @@ async def _becomes(condition: Callable[[], bool], timeout_s: float = WAIT_S) -> 
             return True
         await asyncio.sleep(LOOK_S)
     return False
-
-
-def _votes_in(args: Frame) -> int:
-    votes = args.get("votes")
-    if type(votes) is not int or votes < 0:
-        raise RequestRefused("bad-request", f"votes: expected a whole number from 0, found {shown(votes)}")
-    return votes
-
-
-def _reason_in(args: Frame) -> str:
-    reason = args.get("reason")
-    if reason in (None, ""):
-        return "an operator asked for it"
-    if not isinstance(reason, str) or not reason.isprintable() or len(reason.encode()) > MOST_REASON:
-        raise RequestRefused("bad-request", f"reason: expected one line of at most {MOST_REASON} bytes, found {shown(reason)}")
-    return reason

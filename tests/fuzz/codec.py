@@ -12,11 +12,11 @@ import tempfile
 from pathlib import Path
 
 from corolistener.daemon.port_table import PortTable
-from corolistener.daemon.ports import message_of
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
 from corolistener.wire.control.arguments import check
 from corolistener.wire.control.frames import LENGTH, Decoder, FrameError, encode, json_of, request_of
+from corolistener.wire.control.programs import message_of
 
 from .model import VALID
 

@@ -98,3 +98,19 @@ def yes_in(args: Frame, key: str, default: bool | None = None) -> bool:
     if not isinstance(value, bool):
         raise RequestRefused("bad-request", f"{key}: expected true or false, found {shown(value)}")
     return value
+
+
+def number_in(args: Frame, name: str, least: int, most: int) -> int:
+    """Return an argument that is a whole number. Raises RequestRefused `bad-request`."""
+    value = args.get(name)
+    if type(value) is not int or not least <= value <= most:
+        raise RequestRefused("bad-request", f"{name}: expected a whole number from {least} to {most}, found {shown(value)}")
+    return value
+
+
+def choice_in(args: Frame, key: str, choices: list[str]) -> str:
+    """Return an argument that must be one of `choices`. Raises RequestRefused `bad-request`."""
+    value = args.get(key)
+    if not isinstance(value, str) or value not in choices:
+        raise RequestRefused("bad-request", f"{key}: one of {', '.join(choices)}, not {shown(value)}")
+    return value

@@ -1,0 +1,62 @@
+"""Parses the requests of local programs for ports, barriers and the quorum device (docs/client.md)."""
+
+from collections.abc import Iterable
+from typing import Annotated
+
+import msgspec
+
+from corolistener.errors import RequestRefused
+from corolistener.wire.control.arguments import WHOLE_MOST, Frame, number_in, one_line, shown
+from corolistener.wire.control.frames import MESSAGE_MOST, PORT_MOST
+
+NAME_MOST = 64
+"""Maximum length in bytes of the name of a program, a barrier or a quorum device."""
+NODES_MOST = 128
+"""Maximum number of nodes at a barrier: corosync's CPG_MEMBERS_MAX."""
+
+
+class _Message(msgspec.Struct):
+    """A message that a local program sends to the port `send`."""
+
+    send: Annotated[int, msgspec.Meta(ge=1, le=PORT_MOST)]
+    data: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_MOST)]
+    node: Annotated[int, msgspec.Meta(ge=1, lt=2**32)] | None = None
+
+
+def message_of(frame: Frame) -> _Message:
+    """Return the checked content of a frame with the key `send`. Raises RequestRefused `bad-request`."""
+    try:
+        return msgspec.convert(frame, _Message)
+    except (msgspec.ValidationError, UnicodeError) as error:
+        raise RequestRefused("bad-request", one_line(f"send: {error}")) from None
+
+
+def name_in(args: Frame) -> str:
+    """Return the argument `name`. Raises RequestRefused `bad-request`."""
+    name = args.get("name")
+    if not isinstance(name, str) or not name.isprintable() or not 0 < len(name.encode()) <= NAME_MOST:
+        raise RequestRefused("bad-request", f"name: expected one line of 1 to {NAME_MOST} bytes, found {shown(name)}")
+    return name
+
+
+def port_in(args: Frame) -> int:
+    """Return the argument `port`. Raises RequestRefused `bad-request`."""
+    return number_in(args, "port", 1, PORT_MOST)
+
+
+def barrier_in(args: Frame) -> tuple[str, int, float | None]:
+    """Return a barrier's name, its number of nodes (0 means all members) and its timeout in seconds. Raises RequestRefused."""
+    name = name_in(args)
+    count = 0 if args.get("count") is None else number_in(args, "count", 1, NODES_MOST)
+    limit_s = None if args.get("timeout_ms") is None else number_in(args, "timeout_ms", 0, WHOLE_MOST) / 1000
+    return name, count, limit_s
+
+
+def device_in(args: Frame) -> tuple[str, int | None]:
+    """Return the name of the quorum device to register, and its votes if they are given. Raises RequestRefused."""
+    return name_in(args), None if args.get("votes") is None else number_in(args, "votes", 1, 2**32 - 1)
+
+
+def device_frame(name: str, votes: int, alive: bool, voting: bool, members: Iterable[int]) -> Frame:
+    """Return the answer to the `quorum-device` request on a node that has a registered device."""
+    return {"device": {"name": name, "votes": votes, "alive": alive, "voting": voting, "members": sorted(members)}}
