@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from corolistener.core.model.edits import AddNode, Change, RemoveNode
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.daemon.waiting import until
 from corolistener.effects import corosync_check
 from corolistener.effects.hanging_call import detached
 from corolistener.effects.local_node import node_here
@@ -34,7 +35,6 @@ COMING_S = 60.0
 votes without contributing its own vote."""
 LEFT_S = 10.0
 """Maximum seconds to wait for a node to disappear from the ring after the node has reported that it left."""
-LOOK_S = 0.1
 
 
 class Newcomers:
@@ -66,10 +66,7 @@ class Newcomers:
         async with self._turn:
             await self._arrived()
             await self._change(AddNode(",".join(newcomer.ring), name=newcomer.name))
-            place = None
-            while place is None:  # wait for the new corosync.conf, because this node may be the last to store it
-                await asyncio.sleep(LOOK_S)
-                place = await self._place(newcomer)
+            place = await self._listed(newcomer)
             self._added.add(place)
             self._coming = place, time.monotonic() + COMING_S
 
@@ -80,17 +77,31 @@ class Newcomers:
         """
         if added and node not in self._added:
             raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
-        end = time.monotonic() + LEFT_S
-        while time.monotonic() < end:
-            if not any(each.id == node and each.joined for each in self._node.status().nodes):
-                break
-            await asyncio.sleep(LOOK_S)
+        await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
         async with self._turn:
             if (await detached(self._facts)).node(node) is not None:
                 await self._change(RemoveNode(node))
             self._added.discard(node)
             if self._coming is not None and self._coming[0] == node:
                 self._coming = None
+
+    def _in_ring(self, node: NodeId) -> bool:
+        return any(each.id == node and each.joined for each in self._node.status().nodes)
+
+    def _is_member(self, node: NodeId) -> bool:
+        return any(each.id == node and each.member for each in self._node.status().nodes)
+
+    async def _listed(self, newcomer: Newcomer) -> NodeId:
+        """Wait until the local corosync.conf lists the machine, and return its node id. This node may store the file last."""
+
+        def replaced() -> bool:
+            return self._node.core.files().own.id != seen
+
+        while True:
+            seen = self._node.core.files().own.id
+            if (place := await self._place(newcomer)) is not None:
+                return place
+            await until(self._node.stepped, replaced, None)
 
     async def _place(self, newcomer: Newcomer) -> NodeId | None:
         """Return the joining machine's node id, or None if the machine is not in the nodelist.
@@ -100,7 +111,7 @@ class Newcomers:
         facts = await detached(self._facts)
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
-        if place is not None and any(each.id == place and each.joined for each in self._node.status().nodes):
+        if place is not None and self._in_ring(place):
             why = f"node {place} has an address of this machine, and is running: give this machine an address of its own"
             raise RequestRefused("address-in-use", why)
         if why := misplaced(newcomer, facts, place):
@@ -115,10 +126,9 @@ class Newcomers:
 
     async def _arrived(self) -> None:
         """Wait until the node that was added last is a member, or until COMING_S has passed."""
-        while self._coming is not None and time.monotonic() < self._coming[1]:
-            if any(each.id == self._coming[0] and each.member for each in self._node.status().nodes):
-                break
-            await asyncio.sleep(LOOK_S)
+        if self._coming is not None:
+            node, end = self._coming
+            await until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())
         self._coming = None
 
 

@@ -27,6 +27,7 @@ from corolistener.daemon.relied_on import relied_on
 from corolistener.daemon.sdnotify import Notifier
 from corolistener.daemon.settings import Settings
 from corolistener.daemon.vm_effects import VmEffects
+from corolistener.daemon.waiting import StepCallbacks
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.confdist import ConfigFile
 from corolistener.effects.held import Claim, Held
@@ -69,8 +70,8 @@ class Node:
         self.boot = boot_id()
         self.timers = UNKNOWN_TIMERS
         self.answered: Callable[[Answer], None] = lambda answer: None
-        self.stepped: Callable[[], object] = lambda: None
-        """Called after the core has handled events. It must not change the core."""
+        self.stepped: StepCallbacks = []
+        """Callbacks that run after the core has handled events. They must not change the core."""
         self.left = asyncio.Event()
         self.started_ms = now()
         self._timer: asyncio.TimerHandle | None = None
@@ -241,7 +242,8 @@ class Node:
         if self.pump.broken is not None and not self._told_broken:
             self._told_broken = True
             self._report(self.pump.broken)
-        self.stepped()
+        for callback in self.stepped:
+            callback()
 
     def step(self) -> bool:
         """Run a step of the core, and return True if the step ran. Also return True if the core is broken, because no step is

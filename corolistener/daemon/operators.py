@@ -15,6 +15,7 @@ from corolistener.daemon.guarded import Guarded
 from corolistener.daemon.newcomers import NODES_MOST, Newcomers
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Peer
+from corolistener.daemon.waiting import until
 from corolistener.effects.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
@@ -25,9 +26,8 @@ from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import plan_frame, vms_frame
 
 Progress = Callable[[Frame], None]
-LOOK_S = 0.05
 MAY_S = 1.0
-"""Seconds that `may-start` retries before it refuses: the ledger row that allows the start may still be in flight."""
+"""Seconds that `may-start` waits before it refuses: the ledger row that allows the start may still be in flight."""
 NUMBERS = ("version", "node", "members")
 """Fields of a progress report that are whole numbers. All others are text, even if they look like numbers."""
 
@@ -103,14 +103,12 @@ class Operators:
         return {"node": int(fields["node"]) if "node" in fields else None}
 
     async def _may_start(self, name: VmName, uuid: str, disks: tuple[str, ...]) -> Frame:
-        end, sharing = now() + MAY_S * 1000, tuple[VmName, ...]()
+        sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
-        why = self.node.objection(name, uuid, sharing)
-        while why and now() < end:
-            await asyncio.sleep(LOOK_S)
-            why = self.node.objection(name, uuid, sharing)
+        objection = partial(self.node.objection, name, uuid, sharing)
+        why = "" if await until(self.node.stepped, lambda: not objection(), MAY_S) else objection()
         return {"may": not why, "why": why}
 
     def _join_token(self, adds: int) -> Frame:

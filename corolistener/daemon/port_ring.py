@@ -18,6 +18,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon.port_table import Outcome, PortTable
 from corolistener.daemon.sender import Sender
 from corolistener.daemon.turns import Turns
+from corolistener.daemon.waiting import StepCallbacks, until
 from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
@@ -31,7 +32,7 @@ send one message, even if that exceeds the limit."""
 PACKET = 64 * 1024
 ENTRY_COST = 256
 """Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
-AGAIN_S, KNOWN_S, LOOK_S = 0.2, 3.0, 0.05
+AGAIN_S, KNOWN_S = 0.2, 3.0
 TAKEOVER_S = 0.01
 """Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
 
@@ -78,6 +79,8 @@ class PortRing:
         self._unsent_bytes = self._in_flight_bytes = 0
         self._received: deque[cpg.Value] = deque()
         self._due: deque[Callable[[], None]] = deque()
+        self._waiters: StepCallbacks = []
+        """Callbacks of the requests that wait in `known`. They run when the cluster state or the port table changes."""
         self._ports = b""
         self._announced: tuple[int, bool] | None = None
         self._told_bad = False
@@ -98,6 +101,7 @@ class PortRing:
 
     def changed(self, outlook: Outlook) -> None:
         """Handle a change of the cluster state: connect or disconnect, and pause for TAKEOVER_S."""
+        self._wake()
         if outlook.connected:
             self._wanted.set()
         else:
@@ -111,14 +115,19 @@ class PortRing:
 
         Raises RequestRefused if this node is not in a ring.
         """
-        for _ in range(int(KNOWN_S / LOOK_S)):
-            outlook = self.outlook()
-            if outlook.settled and self.table.ports.keys() >= set(outlook.present):
-                break
-            await asyncio.sleep(LOOK_S)
+        await until(self._waiters, self._all_reported, KNOWN_S)
+        outlook = self.outlook()
         if not outlook.ring:
             raise no_corosync()
         return outlook
+
+    def _all_reported(self) -> bool:
+        outlook = self.outlook()
+        return outlook.settled and self.table.ports.keys() >= set(outlook.present)
+
+    def _wake(self) -> None:
+        for callback in self._waiters:
+            callback()
 
     async def keep_connected(self) -> None:
         """Stay in the CPG group of the ports while the core is in the daemons' group. Runs until cancelled."""
@@ -276,6 +285,7 @@ class PortRing:
         self.turns.add(self._send)
 
     def _report(self, outcomes: list[Outcome]) -> None:
+        self._wake()
         for outcome in outcomes:
             self.later(partial(self._hand_over, outcome))
 

@@ -1,6 +1,5 @@
 """Carries out the requests `expected`, `votes`, `reload` and `kill`. core/status/vote_plans decides what is allowed."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -15,13 +14,14 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon import membership
 from corolistener.daemon.node import Node
 from corolistener.daemon.sessions import Frame, Request, Sessions
+from corolistener.daemon.waiting import until
 from corolistener.effects.hanging_call import detached
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.arguments import node_in, yes_in
 from corolistener.wire.control.cman import kill_reason_in, votes_in
 
-WAIT_S, LOOK_S = 25.0, 0.05
-"""Seconds that a request waits for the other nodes, and seconds between two checks."""
+WAIT_S = 25.0
+"""Seconds that a request waits for the other nodes."""
 
 Progress = Callable[[Frame], None]
 
@@ -64,7 +64,7 @@ class VoteRequests:
     async def _in_force(self) -> tuple[Roster, bytes]:
         """Wait until all members have the latest corosync.conf and ledger, then return the roster and the text of
         corosync.conf."""
-        if not await _becomes(lambda: self.changeable().in_step):
+        if not await until(self._node.stepped, lambda: self.changeable().in_step, WAIT_S):
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
         roster, file = self.changeable(), self._node.config_file.versions
@@ -101,12 +101,12 @@ class VoteRequests:
     async def _kill(self, request: Request) -> Frame:
         node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
         vote_plans.check_kill(self._node.core.roster(), node, yes_in(request.args, "forced", False))
-        ring = self._node.status().ring
+        ring = self._node.core.ring
         await _corosync(partial(membership.kill, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)
         # Wait for the new ring. Otherwise the next request would still count the votes of the killed node.
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
-        if not await _becomes(lambda: self._node.status().ring != ring, timeout_s):
+        if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
             raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")
         return {}
 
@@ -116,11 +116,3 @@ async def _corosync(call: Callable[[], None]) -> None:
         await detached(call)
     except CsError as error:
         raise RequestRefused("no-corosync", f"{error}; see `corolistener nodes`, and try again") from None
-
-
-async def _becomes(condition: Callable[[], bool], timeout_s: float = WAIT_S) -> bool:
-    for _ in range(int(timeout_s / LOOK_S)):
-        if condition():
-            return True
-        await asyncio.sleep(LOOK_S)
-    return False

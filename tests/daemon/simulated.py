@@ -15,6 +15,7 @@ from corolistener.core.protocol.requests import MaintenanceOrder, Order, StartOr
 from corolistener.core.status.node import Status
 from corolistener.daemon.operators import Operators
 from corolistener.daemon.roster import RosterRequests
+from corolistener.daemon.waiting import StepCallbacks
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.script import Teller
 
@@ -42,6 +43,7 @@ class VirtualNode:
     def __init__(self, teller: Teller, me: NodeId) -> None:
         self.teller, self.me, self.log, self.started_ms = teller, me, Log(), 0
         self.answered: Callable[[Answer], None] = lambda answer: None
+        self.stepped: StepCallbacks = []
         self._heard = 0
 
     @property
@@ -91,6 +93,8 @@ class VirtualNode:
         for _, node, what in told:
             if node == self.me and isinstance(what, Answer):
                 self.answered(what)
+        for callback in self.stepped:
+            callback()
 
 
 class Scene:

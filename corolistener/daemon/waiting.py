@@ -1,0 +1,29 @@
+"""Lets a request wait for a state of the core without polling."""
+
+import asyncio
+from collections.abc import Callable
+
+StepCallbacks = list[Callable[[], object]]
+
+
+async def until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s: float | None) -> bool:
+    """Wait until `condition` is true. Return False if it is still false after `timeout_s` seconds (None means no timeout).
+
+    `stepped` is a list of callbacks that its owner runs after each change of state, usually `Node.stepped`. The condition is
+    evaluated immediately, after the callbacks have run, and at the timeout. It runs in the caller's task, so its exceptions
+    reach the caller and its result is still valid when this function returns.
+    """
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+    deadline = None if timeout_s is None else loop.time() + timeout_s
+    stepped.append(woken.set)
+    try:
+        while not condition():
+            woken.clear()
+            try:
+                async with asyncio.timeout_at(deadline):
+                    await woken.wait()
+            except TimeoutError:
+                return condition()
+        return True
+    finally:
+        stepped.remove(woken.set)

@@ -1,0 +1,68 @@
+"""A waiting request checks its condition after steps of the core, and always removes its callback."""
+
+import asyncio
+
+import pytest
+
+from corolistener.daemon.waiting import StepCallbacks, until
+from corolistener.errors import RequestRefused
+
+
+def waited(results: list[bool | Exception], steps: int, timeout_s: float | None = None) -> bool:
+    """Wait during `steps` steps for a condition that returns or raises each of `results` exactly once."""
+    stepped: StepCallbacks = []
+
+    def condition() -> bool:
+        if isinstance(result := results.pop(0), Exception):
+            raise result
+        return result
+
+    async def story() -> bool:
+        waiter = asyncio.create_task(until(stepped, condition, timeout_s))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+            (callback,) = stepped
+            callback()
+        return await asyncio.wait_for(waiter, 60)
+
+    try:
+        return asyncio.run(story())
+    finally:
+        assert not stepped
+        assert not results
+
+
+def test_a_true_condition_needs_no_step() -> None:
+    assert waited([True], steps=0)
+
+
+def test_the_condition_is_evaluated_after_each_step() -> None:
+    assert waited([False, False, True], steps=2)
+
+
+@pytest.mark.parametrize("timeout_s", [-1, 0.2])
+@pytest.mark.parametrize("last", [False, True])
+def test_without_steps_the_next_evaluation_is_at_the_timeout(last: bool, timeout_s: float) -> None:
+    assert waited([False, last], steps=0, timeout_s=timeout_s) is last
+
+
+@pytest.mark.parametrize("error", [RequestRefused("refused", "no quorum"), TimeoutError("no quorum")])
+def test_an_exception_of_the_condition_reaches_the_waiter(error: Exception) -> None:
+    with pytest.raises(type(error), match="no quorum"):
+        waited([False, error], steps=1)
+
+
+def test_cancelling_one_waiter_does_not_affect_another() -> None:
+    async def story() -> None:
+        stepped: StepCallbacks = []
+        ready = False
+        first, second = (asyncio.create_task(until(stepped, lambda: ready, None)) for _ in range(2))
+        await asyncio.sleep(0)
+        second.cancel()
+        await asyncio.wait([second])
+        ready = True
+        (callback,) = stepped
+        callback()
+        assert await asyncio.wait_for(first, 60)
+
+    asyncio.run(story())
