@@ -119,7 +119,7 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
 
 def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     base, text = store.load()
-    edited = PushText(text)  # the change that is requested if an operator edits the local file in place and then pushes it
+    edited = PushText(text)  # an operator may have edited the local file in place and then pushed it
     if base.id != action.base and action.change != edited:
         return Outcome(Result.FAILED, why=_differs(store, me, base, action.base))
     draft = _drafted(store, action, base, text)
@@ -249,7 +249,7 @@ def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
 
 
 def _address_or_name(text: str) -> bool:
-    """True for an IP address or a host name. A name whose last part is a number is refused as a typing error (RFC 3696, 2)."""
+    """True for an IP address or a host name. A name whose last part is a number is refused as a typo (RFC 3696, 2)."""
     try:
         return bool(ipaddress.ip_address(text))
     except ValueError:
@@ -271,7 +271,7 @@ def _changes(change: EditNode, path: str) -> dict[str, str | None]:
 
 
 def config_id(text: bytes, path: str = "corosync.conf") -> ConfigId:
-    """Return the id of this content. Raises ConfigError if it cannot be parsed."""
+    """Return the ConfigId (version and checksum) of a corosync.conf. Raises ConfigError if it cannot be parsed."""
     return cluster_of(text, path).id
 
 

@@ -1,4 +1,4 @@
-"""Limits the resources of clients: connections, time of the event loop, memory and log lines (docs/safety.md, rule 6).
+"""Limits the resources of clients: connections, event loop time, memory and log lines (docs/safety.md, rule 6).
 
 There are three classes of clients. Each class has its own budget, so one class cannot starve another.
 """
@@ -86,7 +86,7 @@ class Budget:
         """For each code: the time of its last log line, and how often the code has occurred since then."""
 
     def note(self, code: str, fields: dict[str, str]) -> None:
-        """Write to the log, at most once in NOTE_S for each code."""
+        """Write to the log, at most once every NOTE_S seconds for each code."""
         last, times = self._told.get(code, (None, 0))
         now = time.monotonic()
         if last is not None and now < last + NOTE_S:
@@ -139,7 +139,7 @@ class Budget:
             next(iter(self._behind)).drop_slow()
 
     def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         for client in list(self._here):
             client.hang_up()
         self.turns.close()

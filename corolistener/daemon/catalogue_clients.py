@@ -1,4 +1,4 @@
-"""The part of the catalogue of log lines (daemon/catalogue) about services for programs."""
+"""The log catalogue entries (daemon/catalogue) for the services that local programs use."""
 
 from corolistener.daemon.catalogue_entry import INFO, WARNING, Entry
 

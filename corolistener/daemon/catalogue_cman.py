@@ -1,4 +1,4 @@
-"""The part of the catalogue of log lines (daemon/catalogue) about the verbs that replace cman_tool."""
+"""The log catalogue entries (daemon/catalogue) for the commands that replace cman_tool."""
 
 from logging import DEBUG
 

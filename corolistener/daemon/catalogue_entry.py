@@ -1,4 +1,4 @@
-"""The form of an entry in the catalogue of log lines (daemon/catalogue)."""
+"""Defines the structure of an entry in the catalogue of log lines (daemon/catalogue)."""
 
 import logging
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""The part of the catalogue of log lines that is about the history. Entries with the severity DEBUG are only in the store."""
+"""The log catalogue entries for the event history. Entries with the severity DEBUG go only to the event store."""
 
 from logging import DEBUG
 

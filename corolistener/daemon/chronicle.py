@@ -43,7 +43,7 @@ class Write(Protocol):
 class Loss:
     """The loss of one or more nodes at the same time, or the expiry of this node's lease.
 
-    `heard` is the time of the last message from the node that went silent first.
+    The field `heard` is the time of the last message from the node that went silent first.
     """
 
     incident: str

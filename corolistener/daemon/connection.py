@@ -70,13 +70,13 @@ class Connection:
         own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BUFFER)
 
     def start(self) -> None:
-        """Begin to serve the client."""
+        """Start serving the client."""
         self._sessions.open(self.session)
         self._await_input()
 
     @property
     def busy(self) -> bool:
-        """Whether the client waits for something: an answer, events or messages."""
+        """Whether the client is waiting for an answer, events or messages."""
         return bool(not self._reading or self._tasks or self._unsent or self.session.subscribed or self.session.ports)
 
     def _wake(self) -> None:
@@ -178,7 +178,7 @@ class Connection:
             self._refuse(number, "too-big", str(error))
         except CorolistenerError as error:
             self._refuse(number, error.code if isinstance(error, RequestRefused) else "failed", str(error))
-        except Exception as error:  # noqa: BLE001 - one request must not end the daemon; the error is logged
+        except Exception as error:  # noqa: BLE001 - one request must not crash the daemon; the error is logged
             self._tell("control-error", verb=request.verb, why=repr(error))
             self._refuse(number, "internal", f"{request.verb} failed inside the daemon; its log says why")
 
@@ -285,7 +285,7 @@ class Connection:
             self._count(self._unsent.pop(), -1)
 
     def hang_up(self) -> None:
-        """End the connection without waiting for the client to read."""
+        """Close the connection without waiting for the client to read."""
         if self.session.closed:
             return
         self._flush()

@@ -82,7 +82,7 @@ class ControlServer:
         self.sessions = Sessions()
 
     async def start(self) -> None:
-        """Start to listen. Raises EffectError if another daemon listens already, or if a socket cannot be created."""
+        """Start listening. Raises EffectError if another daemon is already listening, or if a socket cannot be created."""
         try:
             self._directory.mkdir(mode=0o755, parents=True, exist_ok=True)
             for name, mode in ((CLIENT, 0o660), (ADMIN, 0o600)):

@@ -36,7 +36,7 @@ class AsyncEffect:
             outcome = await self._perform(action)
         except EffectError as error:
             outcome = Outcome(Result.FAILED, error.why)
-        except Exception as error:  # noqa: BLE001 - an unexpected error of an effect must not end the daemon
+        except Exception as error:  # noqa: BLE001 - an unexpected error in an effect must not crash the daemon
             self._log.say("bug", action=type(action).__name__, trace=traceback.format_exc())
             outcome = Outcome(Result.FAILED, f"{type(error).__name__}: {error}")
         finish(outcome)

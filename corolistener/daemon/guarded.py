@@ -83,7 +83,7 @@ class Guarded:
             managed_list.keep(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
             self._written, self._complained = frozenset(wanted), ""
         except EffectError as error:
-            self._wanted = None  # so that the next tell() tries again
+            self._wanted = None  # makes the next call of tell() retry the write
             if error.why != self._complained:
                 self._log.say("managed-not-written", why=error.why)
             self._complained = error.why

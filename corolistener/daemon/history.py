@@ -1,4 +1,4 @@
-"""Connects the log and the core with the store: every log entry of the daemon is also an event of its history."""
+"""Copies every log entry of the daemon, and the core's actions and state changes, to the event store."""
 
 import asyncio
 import time
@@ -23,7 +23,7 @@ CLOSE_S = 1.0
 AFTER_S = 0.1
 """Delay in seconds before the history of a core step is written. The delay lets a new master take the cloud IP first."""
 REST = 20
-"""Ratio of the chronicle's sleep time to its work time. So the chronicle uses at most 5 % of the event loop's time."""
+"""Ratio of sleep time to work time while recording history. This limits recording to 5 % of the event loop's time."""
 INTAKE = "events"
 """Name of the file in the run directory that buffers events for the store (effects/store/intake)."""
 
@@ -45,7 +45,7 @@ class History:
             self._recorder.start()
 
     async def follow(self, pump: Pump, status: Callable[[], Frame]) -> None:
-        """Write the chronicle of this pump's core, until cancelled. `status` returns the answer to the request `status`."""
+        """Record the core's actions and state changes until cancelled. `status` returns the answer to the request `status`."""
         chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
 
         def stepped(step: Entry) -> None:
@@ -54,7 +54,7 @@ class History:
             try:
                 if self._recorder is not None and chronicle.stepped(step):
                     news.set()
-            except Exception as error:  # noqa: BLE001 - in the pump, an error of the history would end all decisions
+            except Exception as error:  # noqa: BLE001 - an exception here would reach the pump and stop the core
                 self._log.say("bug", action="chronicle", why=repr(error))
 
         try:

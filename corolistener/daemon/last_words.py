@@ -43,13 +43,13 @@ class LastWords:
             self.safe()
 
     def safe(self) -> None:
-        """Remove the stored reason, because no reset is expected any more."""
+        """Delete the stored explanation for a possible reset, because no reset is expected any more."""
         if self._danger is not None or self._found:
             self._danger, self._found = None, {}
             self._file.put({})
 
     def heard(self, record: Record) -> None:
-        """Update the stored reason from a log entry. Any thread may call this. Never blocks."""
+        """Update the stored explanation for a possible reset from a log entry. Any thread may call this. Never blocks."""
         code, danger = record.code, self._danger
         if code in (LOSS, CLUSTER_STATE):
             self._incident = dict(record.fields)["incident" if code == LOSS else "epoch"]

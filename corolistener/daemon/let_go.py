@@ -43,7 +43,7 @@ NO_TICKET = Ticket(0)
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """The settings of the service that the former daemon used."""
+    """The service settings that the previous daemon process used."""
 
     hook: str
     unit: str | None

@@ -73,7 +73,7 @@ class Links:
             await self.look()
 
     async def look(self) -> None:
-        """Check all awaited nodes once."""
+        """Check the link to each node that the core is waiting for, once."""
         found: tuple[NodeId, ...] = ()
         if awaited := set(self._awaited()):
             with contextlib.suppress(EffectError):

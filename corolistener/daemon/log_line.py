@@ -31,7 +31,7 @@ def fields_of_nodes(code: str) -> frozenset[str]:
 
 
 def nodes_in(code: str, fields: tuple[tuple[str, str], ...]) -> tuple[str, ...]:
-    """Return the ids of the nodes that a line names."""
+    """Return the ids of the nodes that a log line mentions."""
     of_nodes = fields_of_nodes(code)
     ids = (node for name, value in fields if name in of_nodes for node in value.split(","))
     return tuple(dict.fromkeys(node for node in ids if node.isdigit()))

@@ -1,4 +1,4 @@
-"""`corolistener run`: starts the daemon, handles its signals and ends it."""
+"""`corolistener run`: starts the daemon, handles its signals and shuts it down."""
 
 import asyncio
 import contextlib
@@ -50,13 +50,13 @@ of 5 ms is longer than a whole takeover."""
 REMIND_S = 60.0
 LISTEN_AGAIN_S = 5.0
 FIXED = ("paths", "locks", "control", "vms", "store")
-"""Tables of the settings that are read only at start."""
+"""The sections of the settings file that are read only at startup."""
 
 
 def run(path: str | None = None, watchdog: Device | None = None) -> int:
-    """Run the daemon until it ends, and return the exit status. `watchdog` replaces the device that the settings name.
+    """Run the daemon until it exits, and return the exit status. `watchdog` overrides the configured watchdog device.
 
-    If the settings or corosync.conf cannot be used, releases what a former process held, and raises ConfigError.
+    If the settings or corosync.conf cannot be used, releases the duties of the previous process, and raises ConfigError.
     """
     early: list[bool] = []
     with contextlib.suppress(ValueError):  # only the main thread can set signal handlers
@@ -227,7 +227,7 @@ def _go_before_others(log: Log) -> None:
 
 
 def _unexpected(node: Node, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an exception that no other code has handled. The core and the endless tasks have handlers in `Node`."""
+    """Log an exception that no other code has handled. The core and the background tasks have handlers in `Node`."""
     error = context.get("exception")
     trace = "".join(traceback.format_exception(error)) if isinstance(error, BaseException) else ""
     node.log.say("bug", action="loop", why=context.get("message", ""), trace=trace)

@@ -3,7 +3,7 @@
 After a loss of the connection, the core gets an event at once, and this module reconnects with back-off. Dispatching never
 blocks, and runs in the main thread because cpg_dispatch needs its large stack. Every other call waits for corosync's answer,
 without a timeout if corosync is stopped. So no such call runs in the loop's thread: a hanging corosync must not prevent this
-node from releasing its resources when its lease ends.
+node from releasing its resources when its lease expires.
 """
 
 import asyncio
@@ -198,7 +198,7 @@ class Membership:
         number = self._connections = self._connections + 1
 
         def failed(error: Exception) -> None:
-            with contextlib.suppress(RuntimeError):  # the loop is closed already
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
                 loop.call_soon_threadsafe(self._sender_failed, number, error)
 
         return failed
@@ -328,7 +328,7 @@ class Membership:
                 task.cancel()
 
     def _inquired(self, task: asyncio.Task[None]) -> None:
-        """If an unexpected error ended `_inquire`, end the connection: the next connection starts `_inquire` again."""
+        """Close the connection if `_inquire` failed unexpectedly. Reconnecting restarts `_inquire`."""
         if not task.cancelled() and (error := task.exception()) is not None:
             self._log.say("bug", action="inquire", why=repr(error))
             self._gone.set()

@@ -1,4 +1,4 @@
-"""One running node: connects the pump and its effects on the event loop. It decides nothing."""
+"""Runs one node: connects the core's event pump and the effects to the asyncio event loop. This module makes no decisions."""
 
 import asyncio
 import json
@@ -232,7 +232,7 @@ class Node:
             self.pump.run(now())
             self._arm()
             self.vms.tell_managed(*self.core.placements())
-        except Exception as error:  # noqa: BLE001 - no error may stop the pump without a report
+        except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
             self.pump.run(now())
@@ -281,10 +281,11 @@ class Node:
         self.notifier.status(f"broken: {violation}; VMs are kept suspended, nothing else is decided")
         self.membership.retire()
 
-    # Callbacks of the pump (port `Teller`)
+    # Callbacks that the pump calls (the `Teller` interface in engine/ports)
 
     def note(self, note: Note) -> None:
-        """Log the note after a delay of NOTES_S, so that the logging thread does not compete for the GIL during a takeover."""
+        """Write the log entry after NOTES_S seconds, so that the logging thread does not compete for the GIL during a
+        takeover."""
         if not self._notes:
             asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
         moment = self.log.stamp or self._moment()

@@ -1,6 +1,6 @@
-"""Writes notes as log lines: time, level, code, key=value.
+"""Writes log entries as lines: time, level, code, key=value.
 
-The time is the time of the event that caused the note, not the time of writing. A separate thread writes the lines, so a full
+The time is the time of the event that caused the entry, not the time of writing. A separate thread writes the lines, so a full
 or hanging disk loses log lines but does not delay the daemon.
 
 Lines for systemd's journal omit the time and the level, which the journal records itself. To help human readers, these lines

@@ -133,7 +133,7 @@ class Operators:
         return fields
 
     async def _change_ledger(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
-        """Pass a request of core/operators/ledger_requests to the core."""
+        """Pass `fence-confirm`, `open-ledger`, `panic` or `recover` to the core (core/operators/ledger_requests)."""
         by = self._by(peer)
         if verb == "fence-confirm":
             told = await self._ask(partial(ConfirmAsked, node=node_in(args, "node"), by=by), progress)

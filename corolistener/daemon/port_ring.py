@@ -38,12 +38,12 @@ TAKEOVER_S = 0.01
 
 
 def no_corosync() -> RequestRefused:
-    """Return the refusal for a node that is not in a ring."""
+    """Return the error that a request gets while this node is not in a ring."""
     return RequestRefused("no-corosync", "this node is not in a ring; `corolistener status` shows why")
 
 
 def disallowed() -> RequestRefused:
-    """Return the refusal for a disallowed node."""
+    """Return the error that a request gets while this node is quarantined (disallowed)."""
     return RequestRefused("disallowed", "this node is disallowed; try again after the next STATECHANGE")
 
 
@@ -142,7 +142,7 @@ class PortRing:
         loop, lost = asyncio.get_running_loop(), self._lost
 
         def failed(error: Exception) -> None:
-            with contextlib.suppress(RuntimeError):  # the loop is closed already
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
                 loop.call_soon_threadsafe(lost.set)
 
         sender = Sender(handle.mcast, failed)

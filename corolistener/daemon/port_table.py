@@ -66,7 +66,7 @@ class PortTable:
         return found
 
     def apply(self, node: int, packet: Packet) -> list[Outcome]:
-        """Apply a packet of `node`."""
+        """Update the table with a packet that `node` has sent."""
         found: list[Outcome] = []
         # Distrust a returning node's packet from an older ring: the node may have been disallowed since it sent the packet.
         trusted = node in self.ports or node == self.me or packet.ring == self.ring

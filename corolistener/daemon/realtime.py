@@ -1,4 +1,4 @@
-"""Real-time priority for the threads on which the lease depends."""
+"""Gives real-time priority to the threads that must run on time to renew the lease."""
 
 import os
 

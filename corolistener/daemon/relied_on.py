@@ -47,7 +47,7 @@ def _said(table: str, given: Any, keys: tuple[str, ...]) -> dict[str, str]:
 
 
 def _text(value: object) -> str:
-    """Return a value as text. Lists are sorted, because their order in the file means nothing."""
+    """Return a value as text. Lists are sorted, because their order in the file does not matter."""
     if isinstance(value, tuple):
         return " ".join(sorted(map(_text, value)))
     return str(getattr(value, "value", value))

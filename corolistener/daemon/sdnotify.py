@@ -61,7 +61,7 @@ class Notifier:
     def stopping(self) -> None:
         self._say("STOPPING=1")
 
-    # The store of file descriptors. These methods wait for systemd: do not call them in the loop's thread.
+    # systemd's file descriptor store. These methods wait for systemd: do not call them in the loop's thread.
 
     def keep(self, name: str, descriptor: int) -> bool:
         """Ask systemd to keep a file descriptor, and to pass it under `name` to the unit's next process.

@@ -39,7 +39,7 @@ class Sender(threading.Thread):
         try:
             while (data := self._unsent.get()) is not None and self._sent(data):
                 pass
-        except Exception as error:  # noqa: BLE001 - every error that ends the sender must be reported
+        except Exception as error:  # noqa: BLE001 - every error that stops the sender thread must be reported
             self._failed(error)
 
     def _sent(self, data: bytes) -> bool:

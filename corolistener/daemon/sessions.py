@@ -79,7 +79,8 @@ class Sessions:
         self._open: dict[Session, None] = {}
 
     def register(self, verb: str, answer: Answer) -> None:
-        """Let `answer` handle a verb. wire/control/frames.VERBS decides on which socket the verb is permitted."""
+        """Register `answer` as the handler of a verb. wire/control/frames.VERBS decides on which socket the verb is
+        permitted."""
         self.answers[verb] = answer
 
     def open(self, session: Session) -> None:

@@ -1,4 +1,4 @@
-"""Kinds of values in the settings: which values each kind accepts, and its description in error messages."""
+"""The types of settings: which values each type accepts, and its description in error messages."""
 
 import grp
 import ipaddress
@@ -177,7 +177,7 @@ def _store(value: object) -> str:
 
 
 def one_of(*words: str) -> Kind:
-    """Return the kind that accepts one of these words."""
+    """Return a setting type that accepts one of these words."""
 
     def accept(value: object) -> str:
         if not isinstance(value, str) or value not in words:
@@ -194,7 +194,7 @@ def _flag(value: object) -> bool:
 
 
 def whole(least: int, most: int, unit: str = "") -> Kind:
-    """Return the kind that accepts a whole number from `least` to `most`."""
+    """Return a setting type that accepts a whole number from `least` to `most`."""
 
     def accept(value: object) -> int:
         if type(value) is not int or not least <= value <= most:
@@ -205,7 +205,7 @@ def whole(least: int, most: int, unit: str = "") -> Kind:
 
 
 def seconds(least: float, most: float) -> Kind:
-    """Return the kind that accepts a duration in seconds. Fractions are allowed."""
+    """Return a setting type that accepts a duration in seconds. Fractions are allowed."""
 
     def accept(value: object) -> float:
         if type(value) not in (int, float) or not least <= float(str(value)) <= most:
@@ -216,7 +216,7 @@ def seconds(least: float, most: float) -> Kind:
 
 
 def milliseconds(least: int, most: int) -> Kind:
-    """Return the kind that accepts a duration in whole milliseconds."""
+    """Return a setting type that accepts a duration in whole milliseconds."""
     return whole(least, most, "milliseconds")
 
 

@@ -53,7 +53,7 @@ def shipped(name: str) -> str:
 
 
 def shipped_hook(name: str) -> str:
-    """Return the path of a program of vmmgr_hooks/."""
+    """Return the path of a program in vmmgr_hooks/."""
     return shipped(f"vmmgr_hooks/{name}")
 
 
@@ -259,7 +259,7 @@ class Settings:
         return self.paths.log or (LOG_SEED if Path(LOG_SEED).parent.is_dir() else LOG)
 
     def hooks(self) -> tuple[str, ...]:
-        """Return the programs that a master needs."""
+        """Return the hook programs that a node needs in order to be master."""
         hooks = (
             self.service.hook,
             self.service.moved,
@@ -297,7 +297,7 @@ class Settings:
         return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
 
     def timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:
-        """Return the core's durations for corosync's timers (runtime.config.totem.*, and sync_timeout of a quorum device).
+        """Derive the core's timeouts from corosync's timers (runtime.config.totem.*, and sync_timeout of a quorum device).
         Raises ConfigError if `lease_ms` is shorter than these timers allow."""
         given = self.fencing
         least = self.least_lease_ms(token_ms, consensus_ms, device_ms)
@@ -373,7 +373,7 @@ class _Reading(Reading):
     """Extends the generic settings reader with the checks that are specific to corolistener's tables."""
 
     def read_vmmgr(self) -> None:
-        """Take keys of the cloud IP from VMmanager's file if the TOML file does not set them."""
+        """Read the cloud IP settings from VMmanager's file if the TOML file does not set them."""
         said = self.given["vmmgr"].get("conf")
         path = str(said.value) if said else Vmmgr().conf
         if said and not Path(path).exists():
@@ -412,7 +412,7 @@ class _Reading(Reading):
         return CloudAddress(ip, prefix, str(device))
 
     def check_together(self) -> None:
-        """Refuse values that are valid alone but contradict each other."""
+        """Reject values that are valid individually but contradict each other."""
         service, fencing = self.given["service"], self.given["fencing"]
         if "hook" in service and "unit" in service:
             self.refuse(service["unit"].line, "service.unit: expected either hook or unit, found both")

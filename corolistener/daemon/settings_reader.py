@@ -1,4 +1,4 @@
-"""Reads the settings file: converts each TOML value by its kind, and collects all errors with their lines.
+"""Reads the settings file: converts each TOML value to its declared type, and collects all errors with their lines.
 
 daemon/settings defines the tables, and checks which values fit together.
 """
@@ -53,7 +53,7 @@ class Known(NamedTuple):
 
 
 def kinds_of(table: type[Any]) -> dict[str, Kind]:
-    """Return the kind of each key of a table."""
+    """Return the declared type of each key in a settings table."""
     return {key: hint.__metadata__[0] for key, hint in get_type_hints(table, include_extras=True).items()}
 
 
@@ -135,7 +135,7 @@ class Reading:
         return values
 
     def take_value(self, values: Values, key: str, kind: Kind, given: Given, shown: str) -> None:
-        """Add a value to `values` if its kind accepts it, else record an error. `shown` is the key's name in errors."""
+        """Add a value to `values` if it is valid for its type, else record an error. `shown` is the key's name in errors."""
         try:
             value = kind.accept(given.value)
         except (ValueError, OverflowError):

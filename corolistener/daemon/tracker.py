@@ -51,7 +51,7 @@ class Tracker:
             self.gone.set()
 
     async def reply(self, yes: bool) -> None:
-        """Send the daemon's vote on the shutdown. Does nothing if corosync has ended."""
+        """Send the daemon's vote on the shutdown. Does nothing if corosync has exited."""
         if (handle := self._handle) is not None:
             with contextlib.suppress(CsError):
                 await detached(lambda: handle.reply_to_shutdown(yes))
@@ -66,7 +66,7 @@ class Tracker:
             await asyncio.sleep(2 * AGAIN_S)  # corosync may have just started, so give run() time to connect
         while (handle := self._handle) is not None:
             try:
-                with contextlib.suppress(LibraryUnavailable):  # corosync may end before it answers
+                with contextlib.suppress(LibraryUnavailable):  # corosync may exit before it answers
                     await detached(partial(handle.try_shutdown, flags))
             except TryAgain:  # the ring is changing
                 await asyncio.sleep(AGAIN_S)
@@ -96,7 +96,7 @@ def vote_is_open() -> bool:
 
 
 def timeout_ms() -> int:
-    """Return how long corosync waits for its trackers. Blocks."""
+    """Return how long corosync waits for the replies of its shutdown trackers, in ms. Blocks."""
     try:
         with cmap.Cmap() as values:
             value = values.get("cfg.shutdown_timeout")

@@ -62,7 +62,7 @@ class Turns:
             self._arm()
 
     def close(self) -> None:
-        """Drop the waiting work."""
+        """Discard all queued work."""
         self._waiting.clear()
         if self._timer is not None:
             self._timer.cancel()

@@ -113,7 +113,7 @@ class VmEffects:
             self._changed()
 
     def lanes(self) -> dict[Family, Perform]:
-        """Return the effects by family. Without a hypervisor there is no effect for `vm`."""
+        """Return the effect for each kind of lane. Without a hypervisor, the `vm` lanes have no effect to run them."""
         found: dict[Family, Perform] = {"fence": self.agents.perform, "watchdog": self.watchdog.perform}
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
 
@@ -132,7 +132,7 @@ class VmEffects:
         return perform
 
     def care(self) -> Care:
-        """Return the settings and abilities that the core needs."""
+        """Return this node's VM settings and capabilities for the core's configuration."""
         return Care(
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,

@@ -1,1 +1,1 @@
-"""Runs one Core as a node: ports, lanes, pump, journal. This package uses neither asyncio nor a clock."""
+"""Runs one core: feeds it events, executes its actions and records a journal. This package uses neither asyncio nor a clock."""

@@ -1,4 +1,4 @@
-"""The journal: the last events and the core's answers, from a known state on, so that the steps can be replayed.
+"""The journal records a snapshot of the core's state and the events and actions that followed, so that they can be replayed.
 
 A journal consists of segments. Each begins with the core's state and holds the steps that followed. Two segments are kept, so
 the journal has at least `most` steps. A saved journal is a text file: a header, the state, then one line per event.
@@ -32,7 +32,7 @@ class Entry(NamedTuple):
 
 @dataclass(slots=True)
 class Segment:
-    """A state and the steps that followed it."""
+    """A snapshot of the core's state, and the steps that followed it."""
 
     state: State
     entries: list[Entry] = field(default_factory=list)

@@ -47,7 +47,7 @@ MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
 A migration must not time out early: while it is in flight, the VM must not be treated as staying on this node."""
 KILL_MS = 5_000
-"""Timeout of a kill. It is short, because a kill that hangs must be retried soon."""
+"""Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
 MOST = 64
 """Maximum number of waiting actions in one lane. A full lane means that the effect is stuck, so a new action fails."""
 
@@ -55,7 +55,8 @@ Ended = Callable[[Ticket, Outcome], None]
 
 
 def until_of(action: TicketedAction) -> Until | None:
-    """Return the limits of an acquiring action; None for an action that may run at any time."""
+    """Return the permit (ring and deadline) of an action that acquires a resource; None for an action that may run at any
+    time."""
     return getattr(action, "until", None)
 
 
@@ -94,7 +95,7 @@ class Lane:
     expires: Instant | None = None
 
     def submit(self, action: TicketedAction, ring: RingId, now: Instant) -> None:
-        """Put an action at the end of the lane, and start it if nothing runs."""
+        """Append an action to the lane, and start it if the lane is idle."""
         self._supersede(action)
         if len(self.waiting) >= MOST:
             self.ended(action.ticket, Outcome(Result.FAILED, f"more than {MOST} actions wait"))
@@ -103,7 +104,7 @@ class Lane:
         self.advance(ring, now)
 
     def _supersede(self, action: TicketedAction) -> None:
-        """End the running and waiting actions that `action` cancels."""
+        """Cancel the running and queued actions that `action` preempts."""
         ended = [each for each in self.waiting if cancels(action, each)]
         self.waiting = deque(each for each in self.waiting if each not in ended)
         if self.running is not None and cancels(action, self.running):
@@ -157,7 +158,7 @@ class Lane:
         return MIGRATION_MS if isinstance(action, MigrateVm) else self.deadline_ms
 
     def expire(self, now: Instant) -> None:
-        """End the running action if it has exceeded its timeout."""
+        """Cancel the running action if it has exceeded its timeout."""
         if self.running is not None and self.expires is not None and now >= self.expires:
             action = self.running
             self._stop()

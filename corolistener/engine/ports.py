@@ -36,7 +36,7 @@ class Ring(Protocol):
 
 
 class Teller(Protocol):
-    """Receives log entries, answers to operators, and the signal that the process may end."""
+    """Receives log entries, answers to operators, and the signal that the process may exit."""
 
     def note(self, note: Note) -> None: ...
 

@@ -38,7 +38,7 @@ def escaped(name: str, error: Exception) -> InvariantViolation:
 
 
 class NoEffect:
-    """Replaces an effect that this node does not have. Every action fails at once."""
+    """A placeholder for an effect that this node does not have. Every action fails immediately."""
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
         finish(Outcome(Result.FAILED, f"this node has nobody for {type(action).__name__}"))

@@ -110,7 +110,7 @@ class Speech:
         """Incomplete messages, keyed by node and process id. The process id is needed because another process on the sender's
         node can send a message between two parts from the daemon."""
         self.joined = False
-        """This process is in the group."""
+        """True if this process has joined the CPG group."""
 
     # Sending
 
@@ -134,7 +134,7 @@ class Speech:
 
     def next(self, now: Instant) -> Frame | None:
         """Return the frame to send now, or None. The same frame is returned until `sent` is called with it."""
-        if self.unknown:  # do this first, because `looks_again` must not return an instant in the past
+        if self.unknown:  # do this first, because `looks_again` must not return a time in the past
             self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
         if self.beat is not None:
             # A heartbeat nearly always fits. It waits only after a ring change, while both an older heartbeat and another frame
@@ -154,7 +154,7 @@ class Speech:
         return frame if not self.on_their_way or (together <= PACKET_MOST and bulk <= most) else None
 
     def _begin(self) -> bool:
-        """Return whether the first waiting message can be sent now. A long message is cut into its parts."""
+        """Return whether the first waiting message can be sent now. A long message is split into parts."""
         message, data = self.waiting[0]
         if len(data) <= SHORT_MOST:
             return True

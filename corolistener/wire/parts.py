@@ -51,7 +51,7 @@ def read(body: bytes, sender: NodeId) -> Part:
 
 
 def joined(chunks: list[bytes], sender: NodeId) -> bytes:
-    """Return the message that was cut into these chunks. Raises PeerError."""
+    """Reassemble a message from its chunks. Raises PeerError."""
     unpacking = zlib.decompressobj()
     try:
         data = unpacking.decompress(b"".join(chunks), LONG_MOST)

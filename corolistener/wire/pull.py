@@ -26,7 +26,7 @@ Every field is preceded by its length. The consequences:
 - Events of the node's store travel in the same way. Their mac also covers which events the client asked for.
 - A machine that joins describes itself (Newcomer), so that it can be checked and added to the nodelist. The mac covers that.
 - A node that has left permanently asks to be removed from the nodelist (leaver). The mac covers that, too.
-- A step of a key rotation has the new keys. They are encrypted in the same way, with the key in use, and covered by the mac.
+- A key rotation step carries the new keys. They are encrypted in the same way, with the key in use, and covered by the mac.
 - A Refusal is not authenticated: it explains to a person why there was no answer, and no decision depends on it.
 
 An unknown peer can send at most GREETING_MOST, QUESTION_MOST or ANSWER_MOST bytes. Every function that reads raises only
@@ -251,7 +251,7 @@ def read_reply(body: bytes) -> Answer | Refusal:
 
 
 def greeting() -> Greeting:
-    """Return a first frame with a new nonce."""
+    """Return the server's greeting with a new nonce."""
     return Greeting(secrets.token_bytes(NONCE_BYTES))
 
 
@@ -354,12 +354,12 @@ def token_id(token: bytes) -> bytes:
 
 
 def token_text(token: bytes) -> str:
-    """Return the token as text for people: 32 lower-case letters and digits."""
+    """Return the token in human-readable form: 32 lower-case letters and digits."""
     return base64.b32encode(token).decode().lower()
 
 
 def token_of(text: str) -> bytes:
-    """Return the token from copied text. Spaces, dashes and capitals do not matter. Raises RequestRefused (bad-token)."""
+    """Parse a token that a user has entered. Spaces, dashes and case are ignored. Raises RequestRefused (bad-token)."""
     bare = "".join(text.split()).replace("-", "").upper()
     try:
         token = base64.b32decode(bare)

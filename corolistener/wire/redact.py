@@ -28,7 +28,7 @@ NUMBER = re.compile(r"\d{1,9}")
 
 
 def text(value: str) -> str:
-    """Return the text with a star for each character of a secret."""
+    """Return the text with each character of a secret replaced by `*`."""
     value = DEFINITION.sub(lambda found: "*" * len(found[0]), value)
     value = SECRET.sub(_starred, value)
     return TOKEN.sub(lambda found: "*" * len(found[0]), value)

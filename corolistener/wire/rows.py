@@ -15,7 +15,7 @@ from corolistener.core.model.rows import Known, Ledger, Maintenance, Panic, Plac
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """The row for `Ledger.cluster` and `Ledger.owned`."""
+    """The row that records which cluster owns the ledger (`Ledger.cluster` and `Ledger.owned`)."""
 
     cluster: str
     owned: bool = False

@@ -1,6 +1,6 @@
 """Encodes the core's values and state as JSON for journals, and decodes them. Each value carries the name of its type.
 
-Only for files that this program has written: type names are looked up only among the core's own types.
+Use this module only for files that this program has written: type names are looked up only among the core's own types.
 """
 
 import base64

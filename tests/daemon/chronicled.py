@@ -20,7 +20,8 @@ AFTER_MS = 100
 
 
 class Chronicled:
-    """Plays `begin`, and records from then on. The wall clock of node N is N times `skew_s` seconds behind."""
+    """Runs the scenario commands `begin`, then starts recording. The wall clock of node N is N times `skew_s` seconds
+    behind."""
 
     def __init__(self, store: Path, *begin: str, skew_s: int = 0) -> None:
         self.store, self.skew_s, self.teller = store, skew_s, Teller()
@@ -34,7 +35,7 @@ class Chronicled:
         return START + timedelta(milliseconds=self.teller.w.heap.now)
 
     def play(self, *commands: str) -> None:
-        """Play the rest of the story, and write the store."""
+        """Run the rest of the scenario, and write the events to the store."""
         self.teller.play(list(commands))
         for scribe in self.scribes:
             scribe.recorder.close(60)
@@ -46,7 +47,7 @@ class Chronicled:
 
 
 class Scribe:
-    """What daemon/history does for a real daemon."""
+    """Records the history of a simulated daemon, as daemon/history does for a real daemon."""
 
     def __init__(self, cluster: Chronicled, daemon: Any) -> None:
         self.cluster, self.daemon, self.core, self.due = cluster, daemon, daemon.pump.core, False

@@ -1,7 +1,7 @@
 """A virtual cluster behind a real control server: real Operators and a real core, while the virtual time passes.
 
 Nothing is scripted: a request goes to the core of one node and over the virtual ring to the others, and the answer is what that
-core knows. The virtual cluster and the server share one thread; other threads send it commands of stories.
+core knows. The virtual cluster and the server share one thread; other threads send it scenario commands.
 """
 
 import asyncio
@@ -98,7 +98,7 @@ class VirtualNode:
 
 
 class Scene:
-    """The cluster and the node that operators use. `play` runs commands of stories, and may be called from any thread."""
+    """The cluster and the node that operators use. `play` runs scenario commands, and may be called from any thread."""
 
     def __init__(self, commands: tuple[str, ...], me: NodeId) -> None:
         self.teller = Teller()
@@ -109,7 +109,7 @@ class Scene:
         self.step_s = STEP_S
 
     def play(self, *commands: str) -> None:
-        """Run commands of stories between two steps of virtual time."""
+        """Run scenario commands between two steps of virtual time."""
 
         async def play() -> None:
             self.teller.play(list(commands))
@@ -117,7 +117,7 @@ class Scene:
         asyncio.run_coroutine_threadsafe(play(), self.loop).result(60)
 
     def create(self, *names: str, on: str = "n1") -> None:
-        """Create VMs whose names may have blanks, which stories cannot write, and wait until they run."""
+        """Create VMs whose names may contain spaces, which scenario files do not support, and wait until they run."""
 
         async def create() -> None:
             self.teller.do_vm("create", *names, "on", on)

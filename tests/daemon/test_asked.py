@@ -1,4 +1,4 @@
-"""An argument that no message can carry is refused at the control socket, with one short line."""
+"""The control socket rejects an argument that cannot be encoded in a ring message, with a short one-line error."""
 
 from typing import Any
 

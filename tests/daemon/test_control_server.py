@@ -1,4 +1,4 @@
-"""The two control sockets: permissions, misbehaving clients, and files that remain."""
+"""The two control sockets: permissions, misbehaving clients, and leftover socket files."""
 
 import asyncio
 import os

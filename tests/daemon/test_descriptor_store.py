@@ -14,10 +14,10 @@ from corolistener.daemon.sdnotify import FIRST, Notifier, take_kept
 
 LIMIT_S = 60
 FAR = 100
-"""Descriptors are moved to numbers from here on before they are passed, so that none overwrites another."""
+"""Descriptors are moved to this number or higher before they are passed, so that none overwrites another."""
 TOP = Path(__file__).resolve().parents[2]
 
-# One run of the program: it prints what it was given, then does its task. It ends when its stdin is closed.
+# The test program prints the descriptors that it received, then does its task. It exits when its stdin is closed.
 LIFE = """
 import os, sys
 from corolistener.daemon.sdnotify import Notifier, take_kept
@@ -106,7 +106,7 @@ def end(running: "subprocess.Popen[str]", lines: int = 2) -> list[str]:
 
 
 def test_a_descriptor_outlives_two_processes_and_is_let_go(systemd: Systemd, tmp_path: Path) -> None:
-    """The reading end of a pipe shows it: it reaches end of file only when no process has the writing end open."""
+    """A pipe reveals a leaked descriptor: the reader reaches end of file only when no process has the writing end open."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reading = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)

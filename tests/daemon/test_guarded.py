@@ -55,7 +55,7 @@ def play(story: Coroutine[Any, Any, None]) -> None:
 
 
 async def told(made: Guarded, index: int, placed: dict[VmName, Placed]) -> None:
-    """Give it this ledger, and wait until its file is written."""
+    """Pass this ledger to `Guarded`, and wait until the list of managed VMs is written."""
     made.tell(Version(1, index), placed)
     await asyncio.get_running_loop().run_in_executor(made._thread, lambda: None)
 

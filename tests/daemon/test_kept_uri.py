@@ -1,4 +1,4 @@
-"""A node whose ledger has VMs here needs a hypervisor: without one, its daemon does not start."""
+"""If the ledger places VMs on a node, the node's daemon does not start without a hypervisor URI."""
 
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,7 @@ def settings(tmp_path: Path, uri: str | None) -> Settings:
 
 
 def remember(tmp_path: Path, node: int) -> None:
-    """Write a ledger to this disk that has a VM on `node`."""
+    """Store a ledger that places a VM on `node`."""
     file = LedgerFile(tmp_path)
     file.recall()
     row = Placed(Vm(VmName("web"), 1024, 1), NodeId(node))

@@ -1,4 +1,4 @@
-"""Last words are on the disk exactly while the node is in danger, and the next boot logs them once."""
+"""The reason for a possible reset is on disk only while the node may be reset, and is logged once after the next boot."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ CUT, STARVES = "lease-ended reason=quorum-lost", "watchdog-starves timeout_ms=9"
 
 
 def life(directory: Path, boot: str, *lines: str) -> list[dict[str, str]]:
-    """Log these lines in one process. Return the fields of the last words that it has told."""
+    """Log these lines in one process. Return the fields of the `last-words` entries that the process logged."""
     log, records = Log(str(directory / "log")), list[Record]()
     words = LastWords(str(directory), boot, log)
 

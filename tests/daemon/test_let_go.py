@@ -59,7 +59,7 @@ def claimed(here: Path, what: Held) -> None:
 
 
 def started(here: Path) -> int:
-    """Start the service like a daemon that has ended since. Returns its pid."""
+    """Start the service as if an earlier daemon process had left it running. Returns the service's pid."""
     environment = {"PATH": os.environ["PATH"], belongings.MARK: str(here)}
     subprocess.run([str(here / "hook"), "start"], env=environment, check=True, timeout=20)
     end = time.monotonic() + 20
@@ -90,7 +90,7 @@ def test_a_stop_in_order_is_believed(here: Path) -> None:
     pid = started(here)
     assert let_go.let_go(str(here))
     end = time.monotonic() + 60
-    while pid in belongings.belonging(str(here)):  # a killed process needs a moment to end on a busy machine
+    while pid in belongings.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
         assert time.monotonic() < end
         time.sleep(0.01)
 
@@ -134,7 +134,8 @@ CRASHED = {"SERVICE_RESULT": "signal", "EXIT_CODE": "killed", "EXIT_STATUS": "SE
 UNUSABLE = {"SERVICE_RESULT": "exit-code", "EXIT_CODE": "exited", "EXIT_STATUS": "78", "INVOCATION_ID": "b"}
 CLEAN = {"SERVICE_RESULT": "success", "EXIT_CODE": "exited", "EXIT_STATUS": "0", "INVOCATION_ID": "a"}
 YOUNG = {"SERVICE_RESULT": "success", "EXIT_CODE": "killed", "EXIT_STATUS": "TERM", "INVOCATION_ID": "b"}
-"""Stopped before it took anything over: the second of two restarts, or a stop right after a crash."""
+"""The daemon is stopped before it takes over any duties. This happens with two quick restarts, or with a stop right after a
+crash."""
 RESTART, STOP = {let_go.UNIT: "restart"}, {let_go.UNIT: "stop"}
 
 

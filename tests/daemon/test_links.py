@@ -16,7 +16,7 @@ N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 
 @pytest.fixture
 def corosync(monkeypatch: pytest.MonkeyPatch) -> list[NodeId | None]:
-    """The nodes to which corosync has a link. None among them: it does not answer."""
+    """The nodes to which corosync has a link. If the list contains None, corosync does not answer."""
     connected: list[NodeId | None] = []
 
     def linked_nodes() -> tuple[NodeId, ...]:

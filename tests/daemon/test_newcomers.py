@@ -1,4 +1,4 @@
-"""Machines that would harm the cluster or themselves are refused, with what to do."""
+"""Machines that would harm the cluster or themselves are refused, and the error explains how to fix the problem."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_another_corosync() -> None:
 
 @pytest.mark.parametrize("name", ["n2", "n2.example.org", "10.9.0.2"])
 def test_a_host_name_that_is_another_node_s(name: str) -> None:
-    """corosync there would run as node 2."""
+    """corosync on the joining machine would identify itself as node 2."""
     assert "is that of node 2" in misplaced(newcomer(name), FACTS, None)
     assert "is that of node 2" in misplaced(newcomer(name), FACTS, NodeId(3))
     assert misplaced(newcomer(name), FACTS, NodeId(2)) == ""

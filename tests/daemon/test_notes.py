@@ -1,4 +1,4 @@
-"""The log: one line for each note, whatever a peer or a file puts into it. The daemon never waits for it."""
+"""Each log entry is one line, whatever text a peer or a file supplies. Logging never blocks the daemon."""
 
 import json
 import os
@@ -95,7 +95,7 @@ def test_the_journal_has_its_own_times_and_gets_priorities_names_and_sentences(
 
 
 def test_the_log_and_the_journal_are_utf_8_whatever_the_locale_is(tmp_path: Path) -> None:
-    """The journal takes a line in another encoding for binary data, and shows only its size."""
+    """The journal treats a line that is not UTF-8 as binary data, and shows only its size."""
     look, path = (tmp_path / "journal").open("wb"), tmp_path / "log"
     stat = os.fstat(look.fileno())
     program = "import sys; from corolistener.daemon.notes import Log; log = Log(sys.argv[1]); log.say('left', why='Büro 日本')"
@@ -109,7 +109,7 @@ def test_the_log_and_the_journal_are_utf_8_whatever_the_locale_is(tmp_path: Path
 def test_a_journal_that_reads_another_stream_changes_nothing(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """A program that systemd has started, and whose standard error is then a file, inherits the variable."""
+    """A program started by systemd inherits JOURNAL_STREAM even if its standard error is redirected to a file."""
     monkeypatch.setenv("JOURNAL_STREAM", "1:2")
     log = Log("/dev/null")
     log.say("left", node=7)
@@ -156,7 +156,7 @@ def wait_until(condition: object, limit: float = 10) -> None:
 
 
 def test_what_is_planted_in_place_of_the_log_is_not_written_to(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """At start and after a rotation: a link, a pipe without a reader, a hard link, a directory. stderr gets every line."""
+    """At startup and after a rotation, the log path must not be a link, a pipe or a directory. stderr still gets every line."""
     target, path = tmp_path / "target", tmp_path / "log"
     target.write_text("precious\n")
     plants = [lambda: path.symlink_to(target), lambda: os.mkfifo(path), lambda: os.link(target, path), path.mkdir]

@@ -1,4 +1,4 @@
-"""The table of ports and barriers, in orders of packets that a real ring seldom produces."""
+"""Tests the table of ports and barriers with packet orderings that are rare on a real ring."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Unprivileged clients: many requests, many that do not read, many idle ones. Root is answered as if it were alone."""
+"""Unprivileged clients do not delay root's requests, even if they flood the daemon, stop reading or stay idle."""
 
 import asyncio
 import subprocess
@@ -22,7 +22,7 @@ from daemon.serving import STATUS, Told, serving
 
 NOBODY, OTHER = 65534, 65533
 PLACES, PLACES_EACH, HELD = 64, 32, 1 << 20
-"""Smaller limits than the real ones, which take seconds to fill."""
+"""Use reduced limits, because reaching the real limits takes seconds."""
 VMS: dict[str, Any] = {"vms": [{"name": f"vm{number}" * 20} for number in range(500)], "more": None}
 ASKERS = """
 import sys, socket

@@ -1,4 +1,4 @@
-"""Which of its settings a node announces to the others."""
+"""Tests which settings a node announces to the other nodes."""
 
 from pathlib import Path
 

@@ -9,7 +9,7 @@ from corolistener.daemon.main import restart_job
 
 @pytest.fixture
 def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Put a fake systemctl into PATH. The test writes its text."""
+    """Put a fake systemctl into PATH. Each test supplies the script's content."""
     program = tmp_path / "systemctl"
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("INVOCATION_ID", "0123456789abcdef")

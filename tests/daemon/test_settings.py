@@ -13,7 +13,7 @@ from corolistener.errors import ConfigError
 
 @pytest.fixture
 def write(tmp_path: Path):
-    """Write the settings file and a vmmgr.conf of its own, so that this machine's file has no effect. Returns the path."""
+    """Write the settings file and a private vmmgr.conf, so that this machine's file has no effect. Returns the path."""
 
     def write(text: str, vmmgr: str | None = "", **drop_ins: str) -> str:
         conf = tmp_path / "vmmgr.conf"
@@ -389,7 +389,7 @@ def test_the_daemon_runs_no_program_that_others_can_change(write, tmp_path: Path
     path = write(f'{table}"{program}"\n')
     assert str(program) in settings.load_to_run(path).programs()
     program.parent.chmod(0o777)
-    assert settings.load(path)  # requests of other programs are still answered
+    assert settings.load(path)  # load() still succeeds, so that other commands keep working
     with pytest.raises(ConfigError, match=f"{program}: every user can replace what is in the directory {program.parent}"):
         settings.load_to_run(path)
 

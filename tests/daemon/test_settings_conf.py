@@ -17,7 +17,7 @@ def offered() -> dict[str, tuple[str, bool]]:
     """Return, by dotted name, each key that the file shows: its line without #, and whether it shows the default."""
     found, table, example = {}, "", False
     for line in TEXT.split("\n"):
-        if line.startswith(("[", "# [")):  # a table that has a meaning when it is empty is a comment
+        if line.startswith(("[", "# [")):  # a table is commented out if it has an effect even when empty
             table = line.strip("# []")
         elif match := KEY.match(line):
             found[f"{table}.{match[1]}"] = (line[1:], not example)
@@ -69,7 +69,7 @@ def test_an_example_is_accepted(tmp_path: Path, name: str) -> None:
 
 @pytest.mark.parametrize("name", list(settings.ELEMENTS))
 def test_an_array_of_tables_is_shown_as_one_that_works(tmp_path: Path, name: str) -> None:
-    """It shows every key, with the default if there is one. It cannot consist of defaults only, unlike the rest."""
+    """The example lists every key, with its default if it has one. Unlike other tables, it also has required keys."""
     shown = TEXT[TEXT.index(f"\n# [[{name}]]\n") : TEXT.index("\n[", TEXT.index(f"\n# [[{name}]]\n"))]
     lines = [line.removeprefix("# ") for line in shown.split("\n") if re.match(r"# (\[\[|\w+ = )", line)]
     assert {line.partition(" = ")[0] for line in lines[1:]} == {each.name for each in fields(settings.ELEMENTS[name])}

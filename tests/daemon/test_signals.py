@@ -1,4 +1,5 @@
-"""SIGHUP reads the settings again in a thread, resolves no names and spreads no edited file; SIGUSR1 only reopens the log."""
+"""SIGHUP reloads the settings in a thread, without DNS lookups and without distributing a manually edited corosync.conf.
+SIGUSR1 only reopens the log."""
 
 import asyncio
 import os
@@ -27,7 +28,7 @@ LIMIT_S = 30.0
 
 
 class Said:
-    """The part of a `Node` that the shell uses. It records the calls in order."""
+    """The part of a `Node` that the signal handlers use. It records the calls in order."""
 
     def __init__(self, log: Log, path: Path) -> None:
         self.done: list[str] = []
@@ -53,7 +54,7 @@ class Said:
 
 @pytest.fixture
 def corosync_conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return the path of a corosync.conf of version 5, which the settings name. No look-up of a name may happen."""
+    """Return the path of the configured corosync.conf, which has version 5. Host name lookups are forbidden."""
 
     def never(*_: object, **__: object) -> None:
         raise AssertionError("a name is looked up")
@@ -68,7 +69,7 @@ def corosync_conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def lived(tmp_path: Path, corosync_conf: Path) -> Callable[[Callable[[Said], Awaitable[None]]], str]:
-    """Return a function that runs a story with a shell that handles signals, and returns the text of the log."""
+    """Return a function that runs a test with the daemon's signal handlers, and returns the text of the log."""
 
     def lived(story: Callable[[Said], Awaitable[None]]) -> str:
         async def run() -> None:
@@ -172,7 +173,7 @@ def test_an_edited_file_counts_when_corosync_runs_it(lived: Any) -> None:
 
 
 def test_an_edited_file_counts_before_anything_was_agreed(lived: Any) -> None:
-    """A node whose corosync.conf kept it out of the cluster: its administrator has mended the file."""
+    """The administrator has fixed a corosync.conf that kept the node out of the cluster."""
 
     async def story(node: Said) -> None:
         node.path.write_bytes(conf(5, more="# mended\n"))

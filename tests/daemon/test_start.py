@@ -42,7 +42,7 @@ def test_what_others_can_write(path: Path, name: str, mode: int) -> None:
 
 
 def test_a_missing_file_is_waited_for(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a former process held is released first. SIGTERM ends the wait."""
+    """The daemon releases the duties of the previous process before it waits. SIGTERM aborts the wait."""
     calls: list[str] = []
 
     def whoami(settings: object) -> tuple[int, None]:

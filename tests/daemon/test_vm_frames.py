@@ -93,7 +93,7 @@ def test_what_a_lost_node_owes_and_why() -> None:
         ("lost", True, "no-proof")
     ] * 2
     assert frame(teller, most=0)["owed"] == {"no-proof": 2}
-    teller.play(["advance 10s", "fence --confirm n3 at n1", "settle"])  # out of sight for longer than lease and grace
+    teller.play(["advance 10s", "fence --confirm n3 at n1", "settle"])  # n3 has been gone longer than lease + grace
     assert (told(teller, "big")["node"], told(teller, "a")["why"]) == (1, "no-room")
     assert told(teller, "a")["refusals"] == [{"obstacle": "not-enough-memory", "nodes": 2, "subject": ""}]
     assert frame(teller, most=0)["states"] == {"running": 2, "lost": 1}

@@ -13,7 +13,7 @@ DONE = Outcome(Result.DONE)
 
 @dataclass
 class Slow:
-    """An effect whose actions end when the test calls their `finishes`. `cancelled`: actions that the lane gave up."""
+    """An effect whose actions end when the test calls their `finishes`. `cancelled`: actions that the lane cancelled."""
 
     begun: list[TicketedAction] = field(default_factory=list)
     finishes: list[Finish] = field(default_factory=list)
@@ -35,7 +35,7 @@ class Prompt(Slow):
 
 
 class Raising(Slow):
-    """A port with a bug: `start` raises. `late`: it raises after it has reported the outcome."""
+    """A faulty effect whose `start` raises. If `late` is True, it raises after reporting the outcome."""
 
     def __init__(self, late: bool = False) -> None:
         super().__init__()
@@ -50,7 +50,7 @@ class Raising(Slow):
 
 @dataclass
 class Radio:
-    """A ring that accepts messages or not. `heard`: messages sent completely; `said`: all frames."""
+    """A fake ring that can refuse messages. `heard` lists the completely sent messages, and `said` lists all frames."""
 
     takes: bool = True
     heard: list[Message] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Lanes: order, cancelled actions, deadlines. Every ticket ends exactly once, whatever the port does."""
+"""Lanes: order, cancelled actions, deadlines. Every action gets exactly one outcome, whatever the effect does."""
 
 import pytest
 
@@ -199,7 +199,7 @@ def test_letting_go_has_room_where_only_takings_wait() -> None:
 
 
 def test_every_ticket_ends_once() -> None:
-    """This holds for every mixture of actions, and for every way in which they end."""
+    """Each action gets exactly one outcome, for any combination of actions and results."""
     run = Run(deadline_ms=100)
     tickets = range(60)
     for ticket in tickets:

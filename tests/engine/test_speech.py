@@ -213,7 +213,7 @@ def test_a_long_message_waits_for_the_first_word_of_a_joiner_but_not_for_ever() 
 
 
 def test_the_end_of_that_wait_is_over_though_a_heartbeat_has_no_room() -> None:
-    """Otherwise the pump would wake up for it again and again, and never sleep."""
+    """An expired deadline must be cleared. Otherwise the pump would wake up for it in a busy loop."""
     speech = Speech(ME)
     speech.taken(GroupChanged((ME, OTHER), (ME,)), NOW)
     while (frame := speech.next(NOW)) is not None or not speech.beat:
@@ -274,7 +274,7 @@ def test_parts_that_are_no_message_are_told_as_such() -> None:
 
 
 def test_another_process_of_this_node_does_not_take_the_place_of_what_this_one_said() -> None:
-    """Another process's join is not this process's own join, and its frames are not the ones this process has in flight."""
+    """The daemon must not mistake the join or the frames of another local process for its own."""
     speech = Speech(ME, pid=7)
     speech.taken(GroupChanged((ME,), (ME,), processes=((ME, 7),)), NOW)
     speech.say(BEAT)

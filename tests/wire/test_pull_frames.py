@@ -1,4 +1,4 @@
-"""Frames of `config pull`: honest exchanges succeed, forged frames are refused, and bad bytes raise only PeerError."""
+"""Frames of `config pull`: valid exchanges succeed, forged frames are refused, and bad bytes raise only PeerError."""
 
 import contextlib
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ READERS = (pull.read_greeting, pull.read_question, pull.read_reply)
 
 @dataclass
 class Exchange:
-    """An honest exchange up to the answer, with the data of both sides."""
+    """A valid exchange up to the answer, with the data of both sides."""
 
     secret: bytes
     greeting: pull.Greeting
@@ -213,7 +213,7 @@ def test_no_changed_byte_of_an_answer_changes_what_is_believed(data: st.DataObje
 
 
 def believed(raw: bytes, done: Exchange) -> object:
-    """Return what the client accepts from these bytes instead of the honest answer, or None if it refuses them."""
+    """Return what the client accepts from these bytes instead of the genuine answer, or None if it refuses them."""
     try:
         changed = pull.read_reply(raw)
         assert isinstance(changed, pull.Answer)
@@ -223,7 +223,7 @@ def believed(raw: bytes, done: Exchange) -> object:
 
 
 def mutations() -> st.SearchStrategy[bytes]:
-    """Generate honest frames that are cut, extended or overwritten, and random bytes."""
+    """Generate valid frames that are truncated, extended or overwritten, and random bytes."""
     done = exchange(SECRET, b"12345678")
     honest = [body(message) for message in (done.greeting, done.question, done.answer, pull.Refusal("c", "w"))]
     cut = st.builds(lambda raw, size: raw[:size], st.sampled_from(honest), st.integers(0, 300))
@@ -253,7 +253,7 @@ def test_no_bytes_raise_anything_but_peer_error(raw: bytes) -> None:
 
 @given(st.binary(max_size=200), st.binary(max_size=80))
 def test_authentic_nonsense_is_a_peer_error_too(file: bytes, keys: bytes) -> None:
-    """Even a peer that has our key cannot make the reader raise another exception."""
+    """Even a peer that has our key cannot make the reader raise anything but PeerError."""
     done = exchange(SECRET, b"12345678")
     mac = pull._answer_mac(SECRET, done.greeting, done.question, file, keys)
     with contextlib.suppress(PeerError):

@@ -1,4 +1,4 @@
-"""Copied texts contain no secrets, and nothing else is removed."""
+"""Redaction masks all secrets in a text, and changes nothing else."""
 
 import base64
 import json

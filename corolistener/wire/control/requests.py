@@ -1,4 +1,4 @@
-"""Reads operator requests from control frames: orders about VMs and nodes, and changes of corosync.conf."""
+"""Parses operator requests from control frames: commands for VMs and nodes, and changes to corosync.conf."""
 
 import base64
 import re
@@ -33,7 +33,7 @@ REASON_MOST = 500
 
 
 def orders(verb: str) -> bool:
-    """Whether a verb is an operator request of core/protocol/requests."""
+    """Return whether `verb` is a command for a VM or a node, as defined in core/protocol/requests."""
     return verb in ("vm-start", "vm-stop", "vm-move", "vm-set", "vm-forget", "maintenance", "fence")
 
 

@@ -1,4 +1,4 @@
-"""Makes the answer to the request `status`, and the events for subscribers."""
+"""Builds the answer to the request `status`, and the events for subscribers."""
 
 from collections.abc import Iterator
 from dataclasses import asdict

@@ -1,4 +1,4 @@
-"""Makes the answers to the requests `vms` and `plan`, with the keys in cli/json_keys."""
+"""Builds the answers to the requests `vms` and `plan`, with the keys in cli/json_keys."""
 
 from collections.abc import Iterable
 from dataclasses import asdict
