@@ -31,7 +31,7 @@ CATALOGUE: dict[str, Entry] = {
     "address-lost": Entry(
         WARNING,
         "Another program has removed the cloud IP. The daemon restores it.",
-        "Find that program: a script or network manager.",
+        "Find the program that removes it, such as a script or a network manager.",
     ),
     "admitted": Entry(INFO, "The master has admitted a node that was disallowed."),
     "adopted": Entry(INFO, "The daemon has taken over everything that the previous daemon process on this node held."),
@@ -77,7 +77,7 @@ CATALOGUE: dict[str, Entry] = {
     "config-rollback": Entry(
         WARNING,
         "The last change to corosync.conf may have caused the loss of a node or of quorum, so it is rolled back.",
-        "`corolistener config log` shows the change that was rolled back. An added node stays if quorum is lost.",
+        "`corolistener config log` shows the change that was rolled back. A loss of quorum does not undo adding a node.",
     ),
     "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node."),
     "config-withdrawn": Entry(
@@ -223,7 +223,7 @@ CATALOGUE: dict[str, Entry] = {
     "ledger-not-stored": Entry(
         ERROR, "The ledger cannot be written to the disk of this node.", "Free up space on the disk of the state directory."
     ),
-    "ledger-open": Entry(INFO, "The ledger of the cluster is open, with this version."),
+    "ledger-open": Entry(INFO, "The ledger of the cluster is ready for use, at the version shown."),
     "ledger-waits": Entry(
         ERROR,
         "The ledger cannot be opened, because the members with a valid replica do not form a majority.",
@@ -402,7 +402,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "vms-uri-not-kept": Entry(
         WARNING,
-        "The uri of the hypervisor could not be written into the state directory.",
+        "The hypervisor URI could not be saved in the state directory.",
         "Free up space on the disk of the state directory.",
     ),
     "vms-wait": Entry(
@@ -423,12 +423,12 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "watchdog-starves": Entry(
         ERROR,
-        "The daemon has stopped feeding the watchdog to reset this node, because VMs may be running here without permission.",
+        "VMs may be running here without permission, so the daemon has stopped feeding the watchdog. The node will be reset.",
         "No action is possible. This node will reboot.",
     ),
     "watchdog-weak": Entry(
         WARNING,
-        "This node can pause together with its timers, so other nodes do not accept them as proof. See weak_watchdogs.",
+        "The watchdog can pause together with this node (a VM, or a software watchdog), so it is not accepted as proof.",
         "Give the node a hardware watchdog, or read about `weak_watchdogs` in corolistener.toml(5).",
     ),
 }

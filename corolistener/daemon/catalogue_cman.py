@@ -5,7 +5,9 @@ from logging import DEBUG
 from corolistener.daemon.catalogue_entry import INFO, WARNING, Entry
 
 CMAN: dict[str, Entry] = {
-    "event-published": Entry(DEBUG, "An event was sent to local programs. Only after `corolistener debug daemon debug`."),
+    "event-published": Entry(
+        DEBUG, "An event was sent to local programs. Logged only after `corolistener debug daemon debug`."
+    ),
     "node-removed": Entry(INFO, "An operator has terminated corosync on another node with `corolistener kill`."),
     "shutdown-agreed": Entry(INFO, "The vote on the shutdown of this node has passed, or was overruled."),
     "shutdown-asked": Entry(INFO, "A shutdown of this node was requested, and local programs vote on it."),
@@ -14,5 +16,7 @@ CMAN: dict[str, Entry] = {
         "The shutdown of this node was cancelled.",
         "Stop the program named in the log entry, or run `corolistener leave --force`.",
     ),
-    "step": Entry(DEBUG, "One event of the core with its actions. Only after `corolistener debug core debug`."),
+    "step": Entry(
+        DEBUG, "The core has handled the event shown, with these actions. Logged only after `corolistener debug core debug`."
+    ),
 }

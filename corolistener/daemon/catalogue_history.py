@@ -6,7 +6,7 @@ from corolistener.daemon.catalogue_entry import WARNING, Entry
 
 HISTORY: dict[str, Entry] = {
     "action": Entry(DEBUG, "The daemon has decided on this action, for the reason shown."),
-    "cluster-state": Entry(DEBUG, "The quorum, the master or corosync.conf has changed. `why --at` reads this."),
+    "cluster-state": Entry(DEBUG, "The quorum, the master or corosync.conf has changed. `why --at` uses this entry."),
     "events-unprotected": Entry(
         WARNING,
         "Events that are not in the store yet are lost if the daemon is killed.",
@@ -16,7 +16,7 @@ HISTORY: dict[str, Entry] = {
         DEBUG, "The listed nodes were lost, or this node's lease expired. This starts or extends an incident."
     ),
     "incident-over": Entry(DEBUG, "The incident is over: there is a master, and the affected VMs are running again."),
-    "incident-vm": Entry(DEBUG, "A VM was lost with its node, or the incident is over for this VM."),
+    "incident-vm": Entry(DEBUG, "A VM went down with its node, or is no longer affected by the incident."),
     "last-words": Entry(
         WARNING,
         "Before this boot, the node was reset, fenced or switched off while it had this problem.",
@@ -27,7 +27,7 @@ HISTORY: dict[str, Entry] = {
         "The reason for a possible reset of this node cannot be saved.",
         "Free up space on the disk of the state directory.",
     ),
-    "node-state": Entry(DEBUG, "The state of a node has changed. `why --at` reads this."),
-    "vm-chosen": Entry(DEBUG, "The master has chosen a node for a VM, using the rule shown. `why vm` reads this."),
-    "vm-state": Entry(DEBUG, "The state of a VM has changed. `why --at` reads this."),
+    "node-state": Entry(DEBUG, "The state of a node has changed. `why --at` uses this entry."),
+    "vm-chosen": Entry(DEBUG, "The master has chosen a node for a VM, using the rule shown. `why vm` uses this entry."),
+    "vm-state": Entry(DEBUG, "The state of a VM has changed. `why --at` uses this entry."),
 }

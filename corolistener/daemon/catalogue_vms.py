@@ -40,7 +40,7 @@ VMS: dict[str, Entry] = {
     "vm-forgotten": Entry(INFO, "The cluster no longer manages a VM. The log entry shows where it runs."),
     "vm-frozen": Entry(
         WARNING,
-        "It is not clear which instance of a VM is the right one. None is changed until an operator has decided.",
+        "It is not clear which instance of a VM is the valid one. The cluster changes no instance until an operator decides.",
         "Destroy the wrong instance with `virsh destroy` on its node.",
     ),
     "vm-given-up": Entry(
@@ -50,7 +50,7 @@ VMS: dict[str, Entry] = {
     ),
     "vm-medium-missing": Entry(
         WARNING,
-        "The file of a CD or floppy is not on this node, so the VM has started here with an empty drive.",
+        "A CD or floppy image is not on this node, so the VM has started here with an empty drive.",
         "Copy the file to this node, or keep it on shared storage; then insert it with `virsh change-media`.",
     ),
     "vm-memory-discarded": Entry(

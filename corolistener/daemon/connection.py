@@ -156,7 +156,7 @@ class Connection:
 
     def _asked(self, number: int, verb: str, args: Frame) -> None:
         if len(self._tasks) >= REQUESTS:
-            self._refuse(number, "busy", f"{REQUESTS} requests of this connection are not answered yet")
+            self._refuse(number, "busy", f"{REQUESTS} requests of this connection are still pending")
             return
         request = Request(verb, args, self.session, lambda fields: self._progress(number, fields))
         task = self._loop.create_task(self._charged(number, request))

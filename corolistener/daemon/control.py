@@ -97,7 +97,7 @@ class ControlServer:
     async def _listen(self, name: str, mode: int) -> None:
         path = self._directory / name
         if somebody_listens(path):
-            raise EffectError(f"control socket {path}", "another daemon listens there")
+            raise EffectError(f"control socket {path}", "another daemon listens on this socket")
         listener = self._bind(path, mode)
         self._listeners.append(asyncio.get_running_loop().create_task(self._accept(listener, name)))
 
@@ -185,9 +185,9 @@ class ControlServer:
         if verb not in VERBS:
             raise RequestRefused("unknown-verb", f"this daemon does not know {shown(verb)}")
         if VERBS[verb] == ADMIN and not peer.admin:
-            raise RequestRefused("not-permitted", f"{verb} is for root on the admin socket: use connect_admin()")
+            raise RequestRefused("not-permitted", f"{verb} requires root on the admin socket: use connect_admin()")
         if verb in CLIENT_ONLY and peer.socket != CLIENT:
-            raise RequestRefused("not-permitted", f"{verb} is for the client socket: use connect()")
+            raise RequestRefused("not-permitted", f"{verb} requires the client socket: use connect()")
         if peer.privileged:
             return json_of(await self._carry_out(request))
         return await self._snapshots.answer(verb, request.args, lambda: self._carry_out(request))

@@ -32,7 +32,7 @@ def with_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
     many = f"this node has VMs in the ledger ({', '.join(names[:5])}{', ...' * (len(names) > 5)})"
     if not kept:
         raise ConfigError(settings.path, 0, f"{many}, and [vms] uri is not set: set it, or move them off first")
-    log.say("vms-uri-kept", uri=kept, why=f"{many}, and [vms] uri is not set: the last one is kept")
+    log.say("vms-uri-kept", uri=kept, why=f"{many}, and [vms] uri is not set: using the last known URI")
     return replace(settings, vms=replace(settings.vms, uri=kept))
 
 

@@ -56,10 +56,10 @@ def run(path: str | None, after_stop: bool) -> int:
     directory = last_good.run_directory(path)
     held = left(directory)
     if held is None:
-        _say("nothing is left to let go, or a daemon runs that holds it")
+        _say("nothing to release: no duties are recorded, or a running daemon holds them")
         return 0
     if after_stop and not ended_for_good(os.environ, jobs(), held.invocation):
-        _say("the next process takes everything over")
+        _say("the next daemon process takes over all duties")
         return 0
     return 0 if let_go(directory) else 1
 
@@ -117,14 +117,14 @@ async def _everything(held: Held) -> bool:
     found = await asyncio.gather(_service(held), _locks(held), _address(held), return_exceptions=True)
     for each in found:
         if isinstance(each, BaseException):
-            _say(f"not let go: {each}", logging.ERROR)
+            _say(f"not released: {each}", logging.ERROR)
     return all(each is True for each in found)
 
 
 async def _service(held: Held) -> bool:
     service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database, held.facts)
     try:
-        outcome = Outcome(Result.TIMED_OUT, "no end in time")
+        outcome = Outcome(Result.TIMED_OUT, "did not finish in time")
         try:
             async with asyncio.timeout(held.orderly_ms / 1000):
                 outcome = await service.perform(StopService(NO_TICKET, Reason.LEAVING))
@@ -163,7 +163,7 @@ def _ended(what: str, outcome: Outcome) -> bool:
     if done:
         _say(f"{what}: let go")
     else:
-        _say(f"{what}: not let go: {outcome.why}", logging.ERROR)
+        _say(f"{what}: not released: {outcome.why}", logging.ERROR)
     return done
 
 
@@ -175,7 +175,7 @@ def _tell_others() -> None:
     try:
         _say_vacated()
     except (CsError, OSError, TimeoutError) as error:
-        _say(f"the others are not told: {error}", logging.WARNING)
+        _say(f"cannot notify the other nodes: {error}", logging.WARNING)
 
 
 def _say_vacated() -> None:

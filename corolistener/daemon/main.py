@@ -208,7 +208,7 @@ async def _remind(node: Node) -> None:
     while True:
         if node.unusable:
             node.log.say("settings-unusable", why=node.unusable, using="the last good ones")
-            node.notifier.status(f"settings cannot be used, the last good ones are: {node.unusable}")
+            node.notifier.status(f"settings cannot be used, running with the last good ones: {node.unusable}")
         await asyncio.sleep(REMIND_S)
 
 

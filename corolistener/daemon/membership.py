@@ -413,7 +413,7 @@ def _expect(votes: int) -> None:
     """
     with votequorum.VoteQuorum() as handle:
         if (own := handle.getinfo(0).expected_votes) != votes:
-            raise CorolistenerError(f"votequorum expects {own} votes by now, not {votes}")
+            raise CorolistenerError(f"votequorum now expects {own} votes, not {votes}")
         handle.setexpected(votes)
 
 
@@ -443,8 +443,8 @@ def _reload(version: int, names: Sequence[str]) -> None:
         if _run_by_all(values, version):
             return
         if lost := unresolved(names):
-            why = f"the resolver does not find {', '.join(lost)}, and corosync would stand still on all nodes while it asks"
-            raise EffectError("reload", f"{why}: write the names into /etc/hosts, or addresses into the file")
+            why = f"the resolver does not find {', '.join(lost)}, and corosync would hang on all nodes during the lookup"
+            raise EffectError("reload", f"{why}: add the names to /etc/hosts, or use IP addresses in corosync.conf")
         while time.monotonic() < until:
             with contextlib.suppress(TryAgain):
                 handle.reload_config()

@@ -102,9 +102,9 @@ class Ports:
         try:
             message = message_of(frame)
             if session.peer.socket != CLIENT:
-                raise RequestRefused("not-permitted", "messages are for the client socket: use connect()")
+                raise RequestRefused("not-permitted", "sending messages requires the client socket: use connect()")
             if self._ahead[privileged] > AHEAD_MOST:
-                raise RequestRefused("busy", "too many messages of this node wait for the ring; try again later")
+                raise RequestRefused("busy", "too many messages from this node are queued for the ring; try again later")
         except RequestRefused as refusal:
             _refuse(session, stream, refusal)
             return
@@ -162,4 +162,6 @@ async def _in_time(done: asyncio.Future[RequestRefused | None]) -> None:
 
 
 def _late() -> RequestRefused:
-    return RequestRefused("timeout", f"the ring has not delivered it in {RING_S:g} s; `corolistener status` shows why")
+    return RequestRefused(
+        "timeout", f"the ring has not delivered the data within {RING_S:g} s; `corolistener status` shows why"
+    )

@@ -87,7 +87,7 @@ def prefix_length(mask: str, family: int) -> int:
     bits = int(ipaddress.IPv4Address(mask))
     length = bits.bit_count()
     if not bits or bits != (2**32 - 1) ^ (2 ** (32 - length) - 1):
-        raise ValueError("a mask whose ones all come first")
+        raise ValueError("a mask with contiguous leading one bits")
     return length
 
 

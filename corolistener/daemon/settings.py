@@ -435,7 +435,7 @@ class _Reading(Reading):
             nodes, options = (agent[key].value if key in agent else () for key in ("nodes", "options"))
             if isinstance(nodes, tuple) and len(nodes) > 1 and not names_a_node(options):
                 line = self.line("fencing", "agent", str(position), "options")
-                why = f"fencing.agent: {len(nodes)} nodes, but no option with {{node}} or {{name}} says which of them is meant"
+                why = f"fencing.agent: {len(nodes)} nodes, but no option with {{node}} or {{name}} identifies the target node"
                 self.refuse(line, why)
 
     def check_vms(self) -> None:
@@ -447,7 +447,7 @@ class _Reading(Reading):
         if "uri" not in given:
             self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")
         elif self.made("vms").manage == "shared" and not self.made("vms").shared_storage:
-            self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" no VM is in the cluster\'s care')
+            self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
 
     def settings(self, address: CloudAddress | None) -> Settings:
         """Return the settings. Call this only if there are no problems."""

@@ -171,7 +171,7 @@ def _found(value: object) -> str:
     try:
         return repr(value)
     except ValueError:  # Python refuses to write a very long number in decimal digits
-        return "a number of very many digits"
+        return "a number with too many digits"
 
 
 def _plain(values: Values) -> dict[str, Any]:

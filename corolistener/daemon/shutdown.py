@@ -144,7 +144,7 @@ class Shutdown:
         if self.tracker.gone.is_set():
             await self._stop_units()
         else:
-            self._cancel(f"another program that uses corosync does not agree, or the farewell took too long: {STAYS}")
+            self._cancel(f"another program that uses corosync does not agree, or the graceful leave took too long: {STAYS}")
 
     # Stages shared by `leave` and by a shutdown that corosync initiates
 

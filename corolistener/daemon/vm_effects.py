@@ -160,7 +160,7 @@ class VmEffects:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
             self._barred = True
-            self._log.say("watchdog-missing", why=f"{error.why}; this node is given no vms")
+            self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
         if self.hypervisor is not None:
             await self.hypervisor.open()
         return [listed, WatchdogArmed(timeout_ms)]

@@ -98,7 +98,7 @@ class Lane:
         """Append an action to the lane, and start it if the lane is idle."""
         self._supersede(action)
         if len(self.waiting) >= MOST:
-            self.ended(action.ticket, Outcome(Result.FAILED, f"more than {MOST} actions wait"))
+            self.ended(action.ticket, Outcome(Result.FAILED, f"more than {MOST} actions waiting in the lane"))
             return
         self.waiting.append(action)
         self.advance(ring, now)

@@ -41,7 +41,7 @@ class NoEffect:
     """A placeholder for an effect that this node does not have. Every action fails immediately."""
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        finish(Outcome(Result.FAILED, f"this node has nobody for {type(action).__name__}"))
+        finish(Outcome(Result.FAILED, f"this node cannot perform the action {type(action).__name__}"))
         return lambda: None
 
 
@@ -87,7 +87,7 @@ class Pump:
         if len(self.events) < MOST_EVENTS:
             self.events.append(event)
         else:
-            self.give_up(InvariantViolation("events-bounded", f"{MOST_EVENTS} events wait"))
+            self.give_up(InvariantViolation("events-bounded", f"{MOST_EVENTS} events waiting in the queue"))
 
     def _ended(self, ticket: Ticket, outcome: Outcome) -> None:
         self.post(Finished(ticket, replace(outcome, why=sendable(outcome.why)) if outcome.why else outcome))

@@ -256,7 +256,7 @@ class Speech:
         except PeerError as error:
             return BadMessage(sender, error.why, pid)
         if isinstance(message, Part):
-            return BadMessage(sender, "a part in parts", pid)
+            return BadMessage(sender, "a reassembled message is itself a message part", pid)
         if isinstance(message, Hello):
             self._knows(sender, message.protocol)
         return Delivered(sender, message, pid)

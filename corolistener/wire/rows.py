@@ -58,7 +58,7 @@ def encode(row: Row) -> tuple[str, str, str]:
 def decode(kind: str, key: str, text: str) -> Row:
     """Decode a row from the output of `encode`. Raises ValueError for any other input."""
     if kind not in _DECODERS:
-        raise ValueError(f"{kind!r} is no kind of row")
+        raise ValueError(f"{kind!r} is not a known kind of row")
     row: Row = _DECODERS[kind].decode(text)
     if key_of(row) != key:
         raise ValueError(f"the row {kind} {key!r} is about {key_of(row)!r}")

@@ -56,7 +56,7 @@ def pack(value: Any) -> Any:
         case _:
             pass
     if not dataclasses.is_dataclass(value) or isinstance(value, type):
-        raise TypeError(f"{type(value).__name__} is no value of the core")
+        raise TypeError(f"{type(value).__name__} is not a value of the core")
     fields = {field.name: pack(getattr(value, field.name)) for field in dataclasses.fields(value)}
     return {"!": type(value).__name__, **fields}
 
@@ -83,7 +83,7 @@ def unpack(data: Any) -> Any:
             pass
     found = _types().get(name) if isinstance(name, str) else None
     if found is None:
-        raise ValueError(f"{name!r} is no type of the core")
+        raise ValueError(f"{name!r} is not a type of the core")
     if issubclass(found, Enum):
         return found(data["v"])
     return found(**{key: unpack(each) for key, each in data.items() if key != "!"})

@@ -175,7 +175,7 @@ def test_an_answer_over_the_limit_becomes_an_error(run_dir: Path, handler: Told)
         (encode({"id": "1", "verb": "status"}), None, "without a whole number as id"),
         (struct.pack(">I", 5025) + b'{"id":' + b"9" * 5000 + b',"verb":"status"}  ', None, "without a whole number as id"),
         (encode({"id": 7, "verb": 1}), 7, "without a verb"),
-        (encode({"id": 7, "verb": "status", "args": []}), 7, "args are no object"),
+        (encode({"id": 7, "verb": "status", "args": []}), 7, "args are not an object"),
     ],
 )
 def test_what_is_no_request_is_answered_and_the_connection_lives(

@@ -275,7 +275,7 @@ def test_a_neighbour_that_this_node_does_not_have_fails_and_is_asked_again() -> 
     assert node.pump.core.state.role.acting
     assert node.pump.broken is None
     refused = [note for note in node.listener.notes if note.code is NoteCode.NOT_RECORDED]
-    assert dict(refused[0].fields)["why"] == "this node has nobody for Record"
+    assert dict(refused[0].fields)["why"] == "this node cannot perform the action Record"
     node.pump.pass_time(Instant(5000))
     assert len([note for note in node.listener.notes if note.code is NoteCode.NOT_RECORDED]) == 2
     node.pump._dispatch(SuspendVm(Ticket(99), VmName("web"), Reason.LEAVING), Instant(5001))

@@ -43,12 +43,12 @@ def check(verb: str, args: Frame) -> None:
 
 def _name(name: str) -> None:
     if not name.isascii() or len(name) > SHOWN_MOST:
-        raise ValueError("no argument is called so")
+        raise ValueError("invalid argument name")
 
 
 def _leaves(value: object, depth: int) -> Iterator[object]:
     if depth > DEEP_MOST:
-        raise ValueError(f"lists within lists, more than {DEEP_MOST} deep")
+        raise ValueError(f"lists are nested more than {DEEP_MOST} deep")
     if isinstance(value, dict | list):
         if len(value) > LIST_MOST:
             raise ValueError(f"{len(value)} values; {LIST_MOST} at most")
@@ -67,9 +67,9 @@ def _leaf(value: object, long: bool) -> None:
         try:
             size = len(value.encode())
         except UnicodeEncodeError:
-            raise ValueError("a text that is no Unicode") from None
+            raise ValueError("the text is not valid Unicode") from None
         if "\0" in value:
-            raise ValueError("a text with a NUL in it")
+            raise ValueError("the text contains a NUL character")
         if size > TEXT_MOST and not long:
             raise ValueError(f"a text of {size} bytes; {TEXT_MOST} at most")
 

@@ -277,5 +277,5 @@ def request_of(frame: Frame) -> tuple[int, str, Frame]:
     if not isinstance(verb, str):
         raise FrameError("a request without a verb", number)
     if not isinstance(args, dict):
-        raise FrameError("a request whose args are no object", number)
+        raise FrameError("a request whose args are not an object", number)
     return number, verb, args

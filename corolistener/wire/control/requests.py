@@ -100,7 +100,7 @@ def start_in(args: Frame) -> tuple[VmName, str, tuple[str, ...]]:
     if not isinstance(uuid, str) or len(uuid) > UUID_MOST:
         raise RequestRefused("bad-request", f"uuid: expected a UUID, found {shown(uuid)}")
     if not isinstance(disks, list) or not all(isinstance(each, str) for each in disks):
-        raise RequestRefused("bad-request", f"disks: expected a list of places, found {shown(disks)}")
+        raise RequestRefused("bad-request", f"disks: expected a list of disk locations, found {shown(disks)}")
     return name_in(args), uuid, tuple(disks)
 
 

@@ -142,7 +142,7 @@ def plan_frame(core: Questions, args: Frame) -> Frame:
     """Return the answer to `plan`. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
     drained = args.get("drain") is not None
     if drained == (args.get("lose") is not None):
-        raise RequestRefused("bad-request", "plan: either lose or drain is wanted")
+        raise RequestRefused("bad-request", "plan: either lose or drain is required")
     nodes = frozenset((node_in(args, "drain"),) if drained else nodes_in(args, "lose"))
     forecast = core.plan(nodes, drained)
     return {
