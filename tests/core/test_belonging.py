@@ -22,6 +22,7 @@ MEND = ": systemctl restart corosync"
         (Running(7, "VMmanager", NodeId(1), ("10.0.0.1",)), "corosync runs as node 1, the file says 3" + MEND),
         (Running(7, "VMmanager", ME, ("10.0.0.9",)), "corosync runs with address 10.0.0.9, the file says 10.0.0.3" + MEND),
         (Running(6, "VMmanager", ME, ("10.0.0.9",)), ""),
+        (Running(0, "VMmanager", ME, ("127.0.0.1",)), "corosync runs with address 127.0.0.1, the file says 10.0.0.3" + MEND),
     ],
 )
 def test_what_runs_is_what_the_file_says(runs: Running, why: str) -> None:

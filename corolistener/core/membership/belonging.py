@@ -26,5 +26,8 @@ def foreign(s: MembershipScope) -> str:
 
 
 def _may_have(s: MembershipScope, runs: Running, address: str) -> bool:
-    """Return True if the address matches, or may be changing because corosync has another version of the file."""
-    return not address or address in runs.addresses or runs.version != s.local_file.file.version
+    """Return True if the address matches, or may be changing because corosync has another version of the file.
+
+    A distribution's sample file has no version. A cluster that was made from the sample may still have its name and node id.
+    """
+    return not address or address in runs.addresses or runs.version not in (0, s.local_file.file.version)
