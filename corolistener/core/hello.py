@@ -51,6 +51,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         grace_ms=known.grace_ms,
         watchdog_ms=known.watchdog_ms,
         weak=known.weak,
+        later=known.later,
         capacity=s.config.care.capacity,
         inventory=told,
         view=tuple(sorted(s.group.peers)),

@@ -34,6 +34,14 @@ def stored(needs: Iterable[str], cpu: str = "") -> Later:
     return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(found[:NEEDS_MOST])))
 
 
+def updated(old: Later, reported: Later) -> Later:
+    """Return `Vm.later` after a report. Keys of later versions stay, because an older node cannot report them."""
+    if not reported or reported == old:
+        return old
+    unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY)}
+    return tuple(sorted((unknown | dict(reported)).items()))
+
+
 @lru_cache(maxsize=1 << 14)
 def _read(later: Later, key: str = KEY) -> frozenset[str]:
     try:
@@ -87,7 +95,7 @@ def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
     """Return the VM with its needs for a live migration: without the needs of kind OWN, and with the needs in `more`."""
     needs = needs_of(vm)
     kept = {each for each in needs if _kind(each) != OWN} | more
-    return vm if kept == needs else replace(vm, later=((KEY, json.dumps(sorted(kept))),))
+    return vm if kept == needs else replace(vm, later=updated(vm.later, ((KEY, json.dumps(sorted(kept))),)))
 
 
 def _kind(need: str) -> str:

@@ -148,7 +148,7 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
         return
     if node == row.node and draft.named(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
         draft.forget(row, f"it is called {name} now")
-        vm = replace(report.vm, later=report.vm.later or row.vm.later)
+        vm = replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
         draft.place(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
     elif node not in row.holders and report.state is VmState.RUNNING:
         _freezes(draft, row, replace(row, frozen=f"runs as {name} on node {node}"))
@@ -165,7 +165,7 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed
     # would make the row change back and forth forever.
     if node == row.node:
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
-        vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=vm.later or row.vm.later)
+        vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated(row.vm.later, vm.later))
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
 
 

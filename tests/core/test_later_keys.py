@@ -1,0 +1,27 @@
+"""A node keeps the data that a later version has added to a VM (decisions/0018)."""
+
+from dataclasses import replace
+
+from corolistener.core.model import needs
+from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+from corolistener.core.recovery import adoption
+from corolistener.ids import NodeId, VmName
+
+UNKNOWN = ("zone", '"east"')
+WEB = Vm(VmName("web"), 1024, 1, later=(*needs.stored(["its firmware variables"], "EPYC"), UNKNOWN))
+
+
+def test_the_report_of_an_older_node_replaces_only_the_keys_that_it_knows() -> None:
+    reported = replace(WEB, later=needs.stored(["bridge vmbr0"]))
+    row = adoption._reported(Placed(WEB, NodeId(1), 1), NodeId(1), Report(reported, VmState.RUNNING, 1), True)
+    assert row.vm.later == (*reported.later, UNKNOWN)
+
+
+def test_a_report_without_keys_changes_nothing() -> None:
+    assert needs.updated(WEB.later, ()) == WEB.later
+
+
+def test_a_migration_is_planned_with_the_unknown_keys() -> None:
+    assert needs.migrating(WEB).later == (*needs.stored([]), UNKNOWN)
