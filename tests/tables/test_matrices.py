@@ -5,6 +5,7 @@
 
 import itertools
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -22,10 +23,10 @@ from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.targets import target_of
-from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 HERE = Path(__file__).parent
-ME, OTHER = NodeId(1), NodeId(2)
+ME, OTHER, THIRD = NodeId(1), NodeId(2), NodeId(3)
 VM = Vm(VmName("web"), 1)
 RUNNING, SUSPENDED = VmState.RUNNING, VmState.SUSPENDED
 GENERATION = 3
@@ -54,6 +55,14 @@ INSTANCES = {
     "rogue": Instance(VM, RUNNING, rogue=True),
     "an operator ends it": Instance(VM, RUNNING, generation=GENERATION, stopping=True),
     "exhausted": Instance(VM, exhausted=GENERATION),
+    "exhausted, suspended": Instance(VM, SUSPENDED, generation=GENERATION, exhausted=GENERATION),
+    "its user ended it": Instance(VM, ended=True),
+    "ended, cause unknown": Instance(VM, ended_at=Instant(0)),
+    "no label, fresh": Instance(VM, SUSPENDED, fresh=GENERATION),
+    "no label, fresh earlier": Instance(VM, SUSPENDED, fresh=GENERATION - 1),
+    "tried this move": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION, OTHER)),
+    "tried an earlier move": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION - 1, OTHER)),
+    "tried another node": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION, THIRD)),
 }
 NODES = {
     "This node has no lease.": {"may_run_vms": False, "held": False, "committed": True},
@@ -65,17 +74,39 @@ NODES = {
     "This node has a lease, and the placement is not committed.": {"may_run_vms": True, "held": False, "committed": False},
     "This node has a lease, and the placement is committed.": {"may_run_vms": True, "held": False, "committed": True},
 }
+VARIANTS = {
+    "the start is not due": (False, None),
+    "the other instance runs": (True, Report(VM, RUNNING, GENERATION)),
+    "the other instance is suspended": (True, Report(VM, SUSPENDED, GENERATION)),
+    "the other instance is stuck": (True, Report(VM, SUSPENDED, GENERATION, stuck="failed")),
+}
 
 
 def targets() -> str:
+    """Draw the targets if a start is due and the other node reports no instance, then the cells that each variant changes."""
     parts = []
     for node, facts in NODES.items():
-        cells = [
-            [name, *(target_of(instance, placed, ME, due=True, **facts).value for placed in PLACEMENTS.values())]
-            for name, instance in INSTANCES.items()
+        usual = _targets(facts, True, None)
+        cells = [[name, *(usual[name, placement] for placement in PLACEMENTS)] for name in INSTANCES]
+        alike = all(line[1:] == cells[0][1:] for line in cells)
+        parts.append(_drawn(node, ["instance", *PLACEMENTS], [["any", *cells[0][1:]]] if alike else cells))
+        exceptions = [
+            [variant, *cell, target]
+            for variant, (due, other) in VARIANTS.items()
+            for cell, target in _targets(facts, due, other).items()
+            if target != usual[cell]
         ]
-        parts.append(_drawn(node, ["instance", *PLACEMENTS], cells))
+        if exceptions:
+            parts.append(_drawn("Exceptions to the table above.", ["if", "instance", "placement", "target"], exceptions))
     return "\n".join(parts)
+
+
+def _targets(facts: dict[str, bool], due: bool, other: Report | None) -> dict[tuple[str, str], str]:
+    return {
+        (name, placement): target_of(instance, placed, ME, due=due, other=other, **facts).value
+        for name, instance in INSTANCES.items()
+        for placement, placed in PLACEMENTS.items()
+    }
 
 
 # -- the state of a VM, and why it does not run, as operators see it
@@ -103,18 +134,30 @@ def states() -> str:
     cells += [["the node is lost", *(_shown(row, None) for row in WANTED.values())]]
     cells += [["the node is lost, and proven off", *(_shown(row, None, proven=True) for row in WANTED.values())]]
     cells += [["this node has no quorum", *(_shown(row, None, quorate=False) for row in WANTED.values())]]
-    return _drawn("State, and the reason why it does not run.", ["its node reports", *WANTED], cells)
+    return "\n".join([_drawn("State, and the reason why it does not run.", ["its node reports", *WANTED], cells), _moving()])
 
 
-def _shown(row: Placed, inventory: Inventory | None, quorate: bool = True, proven: bool = False) -> str:
+def _moving() -> str:
+    """Draw the state of a VM that moves from node 2 to node 3."""
+    row, reports = replace(WANTED["on"], to=THIRD), {**REPORTS, "the node is lost": None}
+    cells = [[name, *(_shown(row, source, destination=each) for each in reports.values())] for name, source in reports.items()]
+    return _drawn("The same for a VM that moves.", ["source \\ destination", *reports], cells)
+
+
+def _shown(
+    row: Placed, inventory: Inventory | None, quorate: bool = True, proven: bool = False, destination: Inventory | None = None
+) -> str:
     file, ring = ConfigId(1, "1"), RingId(8, ME)
-    s = State.of(Config(ME, "boot", "run", Cluster(file, "vm", (NodeEntry(ME), NodeEntry(OTHER), NodeEntry(NodeId(3))))))
-    members = (ME, OTHER) if inventory is not None else (ME,)
+    s = State.of(Config(ME, "boot", "run", Cluster(file, "vm", (NodeEntry(ME), NodeEntry(OTHER), NodeEntry(THIRD)))))
+    reported = {ME: inventory or Inventory(complete=True), OTHER: inventory, THIRD: destination}
+    peers = {node: Peer("boot", "run", file, inventory=each) for node, each in reported.items() if each is not None}
+    members = tuple(peers)
     s.group = Group(ME, ring, members, members, True, formed_once=True)
-    s.group.peers = {node: Peer("boot", "run", file, inventory=inventory or Inventory(complete=True)) for node in members}
-    s.quorum = Quorum(ring, quorate, 2, dict.fromkeys((ME, OTHER, NodeId(3)), 1))
+    s.group.peers = peers
+    s.quorum = Quorum(ring, quorate, 2, dict.fromkeys((ME, OTHER, THIRD), 1))
     s.replica.ledger.placements[VM.name] = row
-    s.replica.ledger.at[OTHER] = {VM.name}
+    for node in row.holders:
+        s.replica.ledger.at[node] = {VM.name}
     if proven:
         s.replica.ledger.proofs[OTHER] = Proven(OTHER, "boot", ProofKind.AGENT)
     [found], _ = vms_of(s, Selection())
