@@ -97,6 +97,7 @@ def _sleeps(s: OperatorsScope, order: StartOrder) -> bool:
 
 
 def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now: Instant) -> None:
+    """Carry out a request about a VM that is placed on this node."""
     match message.order:
         case StopOrder(force=force):
             s.instances.stop(row, force, now)
@@ -108,8 +109,10 @@ def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now:
             ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
+        case MoveOrder() | ForgetOrder() | MaintenanceOrder() | FenceOrder():
+            raise AssertionError(f"only the master handles {message.order}")
         case _:
-            pass
+            assert_never(message.order)
 
 
 def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -152,6 +155,24 @@ def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows,
         raise Refusal("panic", "nothing is decided about vms until `corolistener recover`")
     if isinstance(order, FenceOrder):
         return _fenced(s, order.node), order.node
+    row = _changeable(s, order)
+    match order:
+        case StartOrder(node=node):
+            row = _started(s, row, node)
+        case MoveOrder(to=to, live=live):
+            row = _moved(s, row, to, live)
+        case StopOrder():
+            row = replace(row, on=False)
+        case ForgetOrder():
+            return _forgotten(s, row, message.by), row.node
+        case PolicyOrder():
+            raise Refusal("node-lost", f"{order.name} is on node {row.node}, which is not here")
+    s.planning.retry_now(order.name)  # only after the checks: a refused request must not end the VM's back-off
+    return Rows(placed=(row,)), row.to or row.node
+
+
+def _changeable(s: OperatorsScope, order: StartOrder | StopOrder | MoveOrder | PolicyOrder | ForgetOrder) -> Placed:
+    """Return the row of the requested VM. Raises Refusal if the VM is unknown, or if the request must not change it now."""
     row = s.replica.ledger.placements.get(order.name)
     if row is None:
         raise _unknown(s, order.name)
@@ -166,19 +187,7 @@ def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows,
     if row.node not in s.group.present and presence.here(s, row.node):
         why = f"{order.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
         raise Refusal("busy", f"{why}; ask again in a moment")
-    match order:
-        case StartOrder(node=node):
-            row = _started(s, row, node)
-        case MoveOrder(to=to, live=live):
-            row = _moved(s, row, to, live)
-        case StopOrder():
-            row = replace(row, on=False)
-        case ForgetOrder():
-            return _forgotten(s, row, message.by), row.node
-        case PolicyOrder():
-            raise Refusal("node-lost", f"{order.name} is on node {row.node}, which is not here")
-    s.planning.retry_now(order.name)  # only after the checks: a refused request must not end the VM's back-off
-    return Rows(placed=(row,)), row.to or row.node
+    return row
 
 
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:

@@ -202,12 +202,18 @@ def _thaw(draft: Draft) -> None:
         return
     for row in frozen:
         if not _contested(row, [report for said in peers if (report := said.by_name.get(row.vm.name)) is not None]):
-            found = [(node, s.group.peers[node].inventory.instance_of(row.vm)) for node in s.group.present]
-            instances = [(node, report) for node, report in found if report is not None]
-            if len(instances) <= 1 and not any(report.rogue for _, report in instances):
-                draft.place(replace(row, frozen=""))
-            elif len(instances) == 1:
-                _follow(draft, row, instances[0][0])
+            _thaw_if_single(draft, row)
+
+
+def _thaw_if_single(draft: Draft, row: Placed) -> None:
+    """Unfreeze a VM that has at most one instance. If that instance is rogue, `_follow` decides."""
+    s = draft.s
+    found = [(node, s.group.peers[node].inventory.instance_of(row.vm)) for node in s.group.present]
+    instances = [(node, report) for node, report in found if report is not None]
+    if len(instances) <= 1 and not any(report.rogue for _, report in instances):
+        draft.place(replace(row, frozen=""))
+    elif len(instances) == 1:
+        _follow(draft, row, instances[0][0])
 
 
 def _follow(draft: Draft, row: Placed, node: NodeId) -> None:

@@ -8,7 +8,7 @@ and a migration that fails half-way on either side. Rules: safety.md, "Moves".
 from dataclasses import replace
 
 from corolistener.core.ledger import member_reports
-from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.placement import choices, inputs
 from corolistener.core.placement.planner import Plan
@@ -55,6 +55,11 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return None
     if (again := asked(s, row, lost, now)) is not row:
         return again
+    return _not_moved(s, row, here, lost, now)
+
+
+def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], now: Instant) -> Placed:
+    """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = here.stuck or f"node {row.to} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
@@ -143,16 +148,21 @@ def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
 
 def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from a node that is being drained."""
-    ledger = s.replica.ledger
-    for node, maintenance in sorted(ledger.maintenance.items()):
+    for node, maintenance in sorted(s.replica.ledger.maintenance.items()):
         if not maintenance.drained or node not in s.group.present or s.group.peers[node].disallowed or _back(s, maintenance):
             continue
-        rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
-        room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node)
-        waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row)]
-        if room > 0 and waiting and (found := _off(s, waiting, room, now)):
+        if found := _next_moves(s, node, now):
             return found
     return {}
+
+
+def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
+    """Return the rows of the next VMs to move away from `node`, within the limit of `PARALLEL_MOVES`."""
+    ledger = s.replica.ledger
+    rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
+    room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node)
+    waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row)]
+    return _off(s, waiting, room, now) if room > 0 and waiting else {}
 
 
 def _ready(s: RecoveryScope, row: Placed) -> bool:

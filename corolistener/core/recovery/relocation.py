@@ -11,7 +11,7 @@ from corolistener.core.fencing import proofs
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
-from corolistener.core.model.rows import EMPTY, Panic, Placed, Rows
+from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows
 from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
@@ -53,8 +53,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     placed, forgotten = adoption.reconcile(s)
     due = [at for at in migration.due(s) if now >= at]
     if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due):
-        old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
-        lost = {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
+        lost = _proven_lost(s, proven)
         # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
         going = {} if adopts else _relocate(s, lost) or migration.given_up(s, now) or migration.drained(s, now)
@@ -63,6 +62,12 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
             s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
     rows = tuple(placed[name] for name in sorted(placed))
     return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.returned(s))
+
+
+def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
+    """Return the lost nodes that run nothing, according to a proof in the ledger or a new proof in `proven`."""
+    old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
+    return {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
 
 
 # -- placements

@@ -138,25 +138,6 @@ class Status:
 
 def status_of(s: StatusScope, now: Instant) -> Status:
     group = s.group
-    standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
-    replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database, mastership.returning(s))
-    nodes = tuple(
-        NodeStatus(
-            id=entry.id,
-            name=entry.name,
-            address=entry.address,
-            priority=entry.priority,
-            replication=entry.replication,
-            joined=entry.id in group.ring_nodes,
-            member=entry.id in standing,
-            config=group.peers[entry.id].file if entry.id in group.peers else None,
-            obstacles=tuple(why.value for why in election.obstacles(standing[entry.id], s.in_force.file, replicated))
-            if entry.id in standing
-            else (),
-            unable=group.peers[entry.id].unable if entry.id in group.peers else "",
-        )
-        for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)
-    )
     return Status(
         me=s.me,
         mode=s.mode.value,
@@ -170,7 +151,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         cluster=s.local_file.cluster.name,
         agreed=s.in_force.file,
         file=s.local_file.file,
-        nodes=nodes,
+        nodes=_nodes(s),
         duties=tuple((duty.name.value, duty.had) for duty in s.duties.all()),
         rewriting=s.transaction.stage.value,
         waits_for=()
@@ -189,6 +170,30 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         corosync_stopped=s.connectivity.out,
         level=group.level if group.peers else None,
         held_back_by=group.held_back_by,
+    )
+
+
+def _nodes(s: StatusScope) -> tuple[NodeStatus, ...]:
+    """Return the status of each node of the nodelist, sorted by id."""
+    group = s.group
+    standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
+    replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database, mastership.returning(s))
+    return tuple(
+        NodeStatus(
+            id=entry.id,
+            name=entry.name,
+            address=entry.address,
+            priority=entry.priority,
+            replication=entry.replication,
+            joined=entry.id in group.ring_nodes,
+            member=entry.id in standing,
+            config=group.peers[entry.id].file if entry.id in group.peers else None,
+            obstacles=tuple(why.value for why in election.obstacles(standing[entry.id], s.in_force.file, replicated))
+            if entry.id in standing
+            else (),
+            unable=group.peers[entry.id].unable if entry.id in group.peers else "",
+        )
+        for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)
     )
 
 

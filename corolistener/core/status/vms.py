@@ -230,20 +230,37 @@ def _sight(s: StatusScope, names: set[VmName]) -> Sight:
 
 
 def _state(s: StatusScope, row: Placed, sight: Sight) -> str:
+    """Return the value of `VmStatus.state`. The first rule that applies decides."""
     present = [node for node in row.holders if node in sight.present]
     reports = [sight.reports[row.vm.name][node] for node in present if node in sight.reports[row.vm.name]]
     states = [report.state for report in reports]
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
     if not present:
-        gone = s.quorate and not any(presence.here(s, node) for node in row.holders)
-        return IN_DOUBT if not gone else "lost" if row.on else "none"
+        return _state_without_node(s, row)
     if VmState.SUSPENDED in states:
         return VmState.SUSPENDED.value
     if not all(s.group.peers[node].inventory.complete for node in present):
         return IN_DOUBT
-    if reports:  # an operation is in flight; an instance that is being created has no generation yet
-        return "starting" if row.on and not any(report.generation for report in reports) else IN_DOUBT
+    if reports:
+        return _state_in_operation(row, reports)
+    return _state_without_instance(s, row, present, sight)
+
+
+def _state_without_node(s: StatusScope, row: Placed) -> str:
+    """Return the state of a VM if no node that may hold the VM is present."""
+    if not s.quorate or any(presence.here(s, node) for node in row.holders):
+        return IN_DOUBT
+    return "lost" if row.on else "none"
+
+
+def _state_in_operation(row: Placed, reports: list[Report]) -> str:
+    """Return the state of a VM while an operation is in flight. An instance that is being created has no generation yet."""
+    return "starting" if row.on and not any(report.generation for report in reports) else IN_DOUBT
+
+
+def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], sight: Sight) -> str:
+    """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
     return "starting" if row.on and not row.frozen and not ended and not _given_up(row, sight) else "none"
 

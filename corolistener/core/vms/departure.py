@@ -13,7 +13,7 @@ from corolistener.core.protocol.requests import MaintenanceOrder
 from corolistener.core.vms.instance import SHUT_DOWN_MS
 from corolistener.core.vms.reconciler import EMPTYING_MS
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 STAY_MS = SHUT_DOWN_MS + 30_000
 """How long a leaving node without VMs stays while other leaving nodes shut their VMs down (ms)."""
@@ -91,13 +91,18 @@ def needed(s: VmsScope, now: Instant) -> bool:
     """
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
         return False
-    maintenance, peers = s.replica.ledger.maintenance, s.group.peers
-    leaving = [node for node in s.group.present if node in maintenance and maintenance[node].incarnation and node != s.me]
+    leaving, peers = _others_leaving(s), s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
     s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
     return stays
+
+
+def _others_leaving(s: VmsScope) -> list[NodeId]:
+    """Return the other members that are in maintenance because they are leaving."""
+    maintenance = s.replica.ledger.maintenance
+    return [node for node in s.group.present if node in maintenance and maintenance[node].incarnation and node != s.me]
 
 
 def deadline(s: VmsScope) -> list[Instant]:

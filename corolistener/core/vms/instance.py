@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import Enum
+from typing import assert_never
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
@@ -332,32 +333,51 @@ class Instance:
         return operation if operation is not None and (now >= self.retry_at or operation is not self.operation) else None
 
     def _toward(self, target: Target, generation: int) -> Operation | None:
-        match target, self.state:
-            case Target.KEEP, None | VmState.SUSPENDED if self.doubt:
-                return Operation.SUSPEND  # a successful suspend confirms that the instance is not running
-            case Target.SUSPEND | Target.KEEP, _ if self.notes:
-                return Operation.MARK
-            case Target.SUSPEND, _:
+        match target:
+            case Target.KEEP:
+                if self.doubt and self.state in (None, VmState.SUSPENDED):
+                    return Operation.SUSPEND  # a successful suspend confirms that the instance is not running
+                return Operation.MARK if self.notes else None
+            case Target.RUN:
+                return self._toward_run(generation)
+            case Target.SUSPEND:
+                if self.notes:
+                    return Operation.MARK
                 return None if self.quiet else Operation.SUSPEND
-            case Target.DESTROY, _:
-                return Operation.DESTROY if self.state is not None or self.doubt or self.risky else None
-            case Target.MOVE, VmState.RUNNING:
-                return Operation.MIGRATE
-            case Target.END, VmState.RUNNING if not self.rogue:
-                return Operation.SHUT_DOWN
-            case Target.END, VmState.SUSPENDED if self.busy:
-                return None  # wait: the VM resumes automatically when the hypervisor's job finishes
-            case Target.END, _:
-                return Operation.DESTROY if self.state is not None or self.doubt or self.risky else None
-            case Target.RUN, None:
+            case Target.DESTROY:
+                return self._toward_destroy()
+            case Target.MOVE:
+                return Operation.MIGRATE if self.state is VmState.RUNNING else None
+            case Target.END:
+                return self._toward_end()
+            case _:
+                assert_never(target)
+
+    def _toward_destroy(self) -> Operation | None:
+        """Return DESTROY if the instance exists or may exist."""
+        return Operation.DESTROY if self.state is not None or self.doubt or self.risky else None
+
+    def _toward_end(self) -> Operation | None:
+        """Return the next operation to end the instance, by a shutdown of the guest if possible."""
+        if self.state is VmState.RUNNING and not self.rogue:
+            return Operation.SHUT_DOWN
+        if self.busy:
+            return None  # wait: the VM resumes automatically when the hypervisor's job finishes
+        return self._toward_destroy()
+
+    def _toward_run(self, generation: int) -> Operation | None:
+        """Return the next operation to make the instance run with the label `generation`."""
+        match self.state:
+            case None:
                 return Operation.START
-            case Target.RUN, VmState.SUSPENDED:
+            case VmState.SUSPENDED:
                 return self._unpaused()
-            case Target.RUN, VmState.RUNNING if self.doubt:
+            case VmState.RUNNING if self.doubt:
                 return Operation.RESUME  # has no effect on a running instance, and confirms that it runs
-            case Target.RUN, VmState.RUNNING if self.generation != generation or self.labelled:
+            case VmState.RUNNING if self.generation != generation or self.labelled:
                 return Operation.MARK
-        return None
+            case _:
+                return None  # the instance runs with the right labels, or its state is unknown (VmState is an open enum)
 
     def _unpaused(self) -> Operation | None:
         """Return the next operation to make a suspended instance run: it depends on the cause of the pause."""
@@ -368,5 +388,7 @@ class Instance:
                 return None if self.labelled else Operation.MARK
             case Pause.PANICKED:
                 return Operation.DESTROY  # a guest whose kernel has panicked cannot be resumed, only restarted
-            case _:
+            case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.WATCHDOG:
                 return Operation.RESUME
+            case _:
+                assert_never(self.pause)

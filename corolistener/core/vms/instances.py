@@ -177,19 +177,11 @@ class Instances:
             instance.gone()
             return
         own = instance.ends_by_us(now)
-        leaves = instance.ticket is not None and instance.operation is Operation.MIGRATE
         if by_user is None:
             instance.vanished(own, now)
             return
-        waited = instance.ended_at is not None
-        ran = instance.ran or (waited and instance.ended_running)
-        if not by_user and not own and not leaves and ran:
-            instance.crashed(now, timing)
-        if by_user and not own and (instance.state is not None or waited or instance.assumed):
-            instance.ended = True
-            if instance.assumed:
-                instance.crashes -= 1
-                instance.failures, instance.why = 0, ""
+        if not own:
+            _attribute_stop(instance, by_user, now, timing)
         instance.ended_at, instance.assumed = None, False
         instance.gone()
 
@@ -200,9 +192,31 @@ class Instances:
             instance.definition = key[1]
             self.turn += 1
 
+    def retries(self) -> list[Instant]:
+        """Return the times at which the back-offs of the instances end."""
+        return [
+            instance.retry_at
+            for instance in self.vms.values()
+            if instance.ticket is None and (instance.failures or instance.crashes or instance.marks)
+        ]
+
     def lost(self) -> None:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
         self.turn += 1
         for instance in self.vms.values():
             instance.doubt = True
+
+
+def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:
+    """Record a stop that this node did not request as a crash or as a shutdown by the user. `Instances.gone` has the rules."""
+    leaves = instance.ticket is not None and instance.operation is Operation.MIGRATE
+    waited = instance.ended_at is not None
+    ran = instance.ran or (waited and instance.ended_running)
+    if not by_user and not leaves and ran:
+        instance.crashed(now, timing)
+    if by_user and (instance.state is not None or waited or instance.assumed):
+        instance.ended = True
+        if instance.assumed:
+            instance.crashes -= 1
+            instance.failures, instance.why = 0, ""

@@ -24,20 +24,26 @@ def inventory(
     - `all_named`: if False, VMs that have never been in a ledger are omitted (unlisted.named).
     """
     rows = ledger.placements
-    there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
-    told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
-    said = [instance for instance in told if all_named or instance.generation or instance.rogue or instance.vm.name in rows]
+    said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     return Inventory(
         instances=tuple(_report(instance, unkept.get(instance.vm.name, "")) for instance in said),
         ended=tuple(sorted(name for name, instance in instances.vms.items() if instance.ended)),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
-        complete=instances.known and len(said) == len(told),
+        complete=instances.known and all_said,
         dormant=dormant,
         undefined=tuple(sorted(name for name in instances.undefined if name in rows and rows[name].node == me)),
         blocked=blocked,
         saved=tuple(sorted(name for name in instances.saved if name in rows and saved(instances, rows[name], me))),
     )
+
+
+def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
+    """Return the instances that the inventory lists, and True if no instance is omitted because of `all_named`."""
+    there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
+    told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
+    said = [instance for instance in told if all_named or instance.generation or instance.rogue or instance.vm.name in rows]
+    return said, len(said) == len(told)
 
 
 def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:

@@ -47,10 +47,15 @@ def noticed(
         instance.pause_untold = had is not Pause.USER
     if instance.pause is Pause.USER and instance.woken:
         instance.pause = Pause.CALL
-    if instance.pause is Pause.OTHER and not (was is VmState.RUNNING and instance.operation is Operation.RESUME):
-        return
-    if instance.pause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause):
+    if _new_failure(instance, was, had):
         _trouble(instance, now, timing)
+
+
+def _new_failure(instance: Instance, was: VmState | None, had: Pause) -> bool:
+    """Return True if the pause counts as a failure (see `TROUBLES`) and was not reported before."""
+    if instance.pause is Pause.OTHER:
+        return was is VmState.RUNNING and instance.operation is Operation.RESUME
+    return instance.pause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause)
 
 
 def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
@@ -72,6 +77,13 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
     else:
         instance.again_at = Instant(now + timing.pause_ms(instance.pauses))
     instance.why = TROUBLES[instance.pause]
+
+
+def label(instance: Instance) -> Pause:
+    """Return the cause to write into the instance's label: NODE, USER, or OTHER for no cause."""
+    if instance.notes:
+        return Pause.NODE
+    return Pause.USER if instance.pause is Pause.USER else Pause.OTHER
 
 
 def recovered(instance: Instance, now: Instant) -> bool:

@@ -12,7 +12,7 @@ from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import Inventory, Pause, Report, VmState
+from corolistener.core.model.reports import Inventory, Report, VmState
 from corolistener.core.model.rows import NOBODY, Placed, Version, same_term
 from corolistener.core.protocol.actions import (
     MarkVm,
@@ -249,11 +249,7 @@ def least_ms(s: VmsScope) -> int | None:
 
 def _due(instances: Instances) -> list[Instant]:
     """Return the times at which instances must be examined again, even if nothing has changed."""
-    at = [
-        instance.retry_at
-        for instance in instances.vms.values()
-        if instance.ticket is None and (instance.failures or instance.crashes or instance.marks)
-    ]
+    at = instances.retries()
     asked = [instance.asked_at for instance in instances.vms.values() if instance.ticket is None and instance.state is not None]
     ends = [instance.ended_at for instance in instances.vms.values()]
     at += [Instant(each + CAUSE_MS) for each in ends if each is not None]
@@ -286,13 +282,9 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
             instance.unheard = rogues.unheard(s, instance, row)
             s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
         case Operation.DESTROY:
-            moved = row is not None and s.me not in row.holders
-            leaves = Reason.LEAVING if image_locks.locks(s, name, instance) else Reason.OUTDATED
-            reason = Reason.WORTHLESS if abandoned(s, now) else Reason.MOVED if moved else leaves
-            s.out.do(StopVm(ticket, name, reason, instance.vm.uuid))
+            s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
         case Operation.MARK:
-            by = Pause.NODE if instance.notes else instance.pause if instance.pause is Pause.USER else Pause.OTHER
-            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, by.value))
+            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value))
         case Operation.SHUT_DOWN:
             instance.asked_at = now
             s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if instance.stopping else Reason.LEAVING, instance.vm.uuid))
@@ -302,6 +294,15 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
             instance.tried, instance.stuck = (generation, row.to), ""
             address = entry.address if entry is not None else ""
             s.out.do(MigrateVm(ticket, name, row.to, address, until, Reason.ORDERED, instance.vm.uuid))
+
+
+def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
+    """Return the reason for destroying an instance."""
+    if abandoned(s, now):
+        return Reason.WORTHLESS
+    if row is not None and s.me not in row.holders:
+        return Reason.MOVED
+    return Reason.LEAVING if image_locks.locks(s, name, instance) else Reason.OUTDATED
 
 
 def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:

@@ -16,7 +16,7 @@ def target_of(
     due: bool,
     other: Report | None = None,
 ) -> Target:
-    """Return the target of an instance whose VM has the placement `placed`.
+    """Return the target of an instance whose VM has the placement `placed`. The first rule that applies decides.
 
     - `may_run_vms`: True if this node has a lease.
     - `held`: True if this node has lost a lease since it was last admitted.
@@ -25,32 +25,47 @@ def target_of(
     - `due`: True if the VM may be started now.
     - `other`: during a migration, the other node's report on its instance.
     """
-    here = committed and placed is not None and placed.node == me
-    if not may_run_vms or (instance.rogue and (not here or placed is None or placed.to)):
+    row = placed if committed else None
+    if not may_run_vms:
         return Target.SUSPEND
-    if committed and placed is not None and me not in placed.holders:
+    if instance.rogue and not _stays_here(row, me):
+        return Target.SUSPEND
+    if row is not None and me not in row.holders:
         # The instance is outdated: suspend it first, then destroy it.
         return Target.DESTROY if instance.quiet else Target.SUSPEND
     if held:
         return Target.SUSPEND
     if instance.stopping and instance.state is not None:
         return Target.END
-    if not committed or placed is None or placed.frozen:
+    if row is None or row.frozen:
         return Target.KEEP
-    if placed.to:
-        return moving(instance, placed, me, other)
-    if placed.node != me or not placed.on or instance.ended or instance.ended_at is not None:
+    if row.to:
+        return moving(instance, row, me, other)
+    return _staying(instance, row, due)
+
+
+def _stays_here(placed: Placed | None, me: NodeId) -> bool:
+    """Return True if the VM is placed on this node and is not moving."""
+    return placed is not None and placed.node == me and not placed.to
+
+
+def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
+    """Return the target of an instance whose VM is placed on this node and is not moving."""
+    if not placed.on or instance.ended or instance.ended_at is not None:
         return Target.KEEP
+    if instance.state is None:
+        return Target.RUN if due and not instance.exhausted else Target.KEEP
     if instance.exhausted:
-        return Target.DESTROY if instance.state is not None else Target.KEEP
-    # An instance that is starting, or that was adopted just now, has no generation label yet.
-    starting = instance.ticket is not None and instance.operation is Operation.START
-    unmarked = instance.generation == 0 and (
-        instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation
-    )
-    if instance.state is not None and instance.generation != placed.generation and not unmarked:
         return Target.DESTROY
-    return Target.RUN if instance.state is not None or due else Target.KEEP
+    if instance.generation == placed.generation or _awaits_label(instance, placed):
+        return Target.RUN
+    return Target.DESTROY
+
+
+def _awaits_label(instance: Instance, placed: Placed) -> bool:
+    """Return True if the instance has no generation label only because it is starting, or was adopted just now."""
+    starting = instance.ticket is not None and instance.operation is Operation.START
+    return instance.generation == 0 and (instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation)
 
 
 def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
