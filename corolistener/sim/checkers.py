@@ -222,14 +222,26 @@ def unsettled(world: "World", partly: bool = False) -> str | None:
 
     `partly`: only the nodes of the quorate ring must have settled.
     """
-    quorate = [node for node in world.machines if node in world.totem.nodes and world.totem.quorate(node)]
-    up = quorate if partly else list(world.machines)
+    up = _quorate(world) if partly else list(world.machines)
     states = {node: world.daemons[node].pump.core.state for node in up if node in world.daemons}
     if not states or (not partly and len(states) < len(up)):
         return f"daemons on {sorted(states)} only"
     acting = [node for node, s in states.items() if s.role.acting]
     if len(acting) != 1:
         return f"acting: {acting}"
+    why = _member_unsettled(states) or _facts_missing(world, sorted(states), acting[0])
+    if why is None and world.estate is not None:
+        why = vm_settled.unsettled(world, world.estate, states)
+    return why
+
+
+def _quorate(world: "World") -> list[NodeId]:
+    """Return the nodes whose corosync has a quorum."""
+    return [node for node in world.machines if node in world.totem.nodes and world.totem.quorate(node)]
+
+
+def _member_unsettled(states: dict[NodeId, State]) -> str | None:
+    """Return why the view or the role of one of these nodes has not settled yet, or None."""
     for node, s in states.items():
         if s.group.open or not s.quorate or s.standing.lease_expired or s.group.present != tuple(states):
             expired = s.standing.lease_expired
@@ -238,10 +250,7 @@ def unsettled(world: "World", partly: bool = False) -> str | None:
             return f"node {node}: somebody is disallowed"
         if s.role.phase is not (Phase.SETTLED if s.role.acting else Phase.IDLE):
             return f"node {node}: phase {s.role.phase.value}"
-    why = _facts_missing(world, sorted(states), acting[0])
-    if why is None and world.estate is not None:
-        why = vm_settled.unsettled(world, world.estate, states)
-    return why
+    return None
 
 
 def undone(world: "World", absent: Sequence[NodeId]) -> str | None:

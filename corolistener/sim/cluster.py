@@ -1,8 +1,10 @@
-"""Builds the corosync.conf for a scenario, and the simulated cluster that uses it."""
+"""Builds the corosync.conf for a scenario, and the simulated cluster that uses it, with its VMs and checkers."""
 
 from collections.abc import Collection, Sequence
 
 from corolistener.ids import NodeId
+from corolistener.sim.checkers import Checker
+from corolistener.sim.vms import Estate, VmOptions
 from corolistener.sim.votequorum import QuorumOptions
 from corolistener.sim.world import Options, World
 
@@ -50,4 +52,13 @@ def world(
     have been added to the nodelist."""
     options = options or Options()
     file = text(priorities, replication=replication, two_node=options.two_node, quorum=options.quorum, later=later)
-    return World({NodeId(node): file for node in range(1, len(priorities) + 1)}, options, seed)
+    made = World({NodeId(node): file for node in range(1, len(priorities) + 1)}, options, seed)
+    plug_in(made, options.vms)
+    return made
+
+
+def plug_in(world: World, vms: VmOptions | None) -> None:
+    """Give the world new checkers, and enable VMs if `vms` is given. Must be called before the simulation starts."""
+    if vms is not None:
+        world.estate = Estate(world, vms)
+    world.checker = Checker(world)  # checks VMs only if the estate already exists

@@ -2,9 +2,11 @@
 
 from typing import TYPE_CHECKING
 
+from corolistener.core.model.rows import Placed
 from corolistener.ids import NodeId
 
 if TYPE_CHECKING:
+    from corolistener.sim.vms import Estate
     from corolistener.sim.world import World
 
 
@@ -22,9 +24,14 @@ def locked_at_farewell(world: "World", node: NodeId) -> str | None:
         return None
     for row in ledger.on(node):
         name = row.vm.name
-        instance = estate.nodes[node].hypervisor.instances.get(name)
         known = name in mine and node in mine[name].holders and mine[name].on and not mine[name].frozen
-        theirs = instance is None or instance.arriving or row.frozen or not row.on or name in estate.users.doubled
-        if not theirs and known and row.node == node and not row.to:
+        if known and _blocks_start(estate, node, row):
             return f"node {node} says farewell and keeps the image of {name} open, which the others may start now"
     return None
+
+
+def _blocks_start(estate: "Estate", node: NodeId, row: Placed) -> bool:
+    """Return whether the node has an instance of this VM that it must destroy so that other nodes can start the VM."""
+    instance = estate.nodes[node].hypervisor.instances.get(row.vm.name)
+    exempt = instance is None or instance.arriving or row.frozen or not row.on or row.vm.name in estate.users.doubled
+    return not exempt and row.node == node and not row.to

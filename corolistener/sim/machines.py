@@ -132,16 +132,22 @@ def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> 
         case Record() | KeepDefinitions() | ReadDefinition():
             return _store(machine, action)
         case ReloadConfig():
-            outcome = conffile.carry_out(machine.disk, machine.id, action)
-            if outcome.result is not Result.DONE:
-                return outcome
-            if machine.reload_refused:
-                return Outcome(Result.FAILED, "corosync refused the new configuration")
-            reload()
+            return _reload(machine, action, reload)
         case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig():
             return conffile.carry_out(machine.disk, machine.id, action)
         case _:
             raise TypeError(f"{type(action).__name__} has a neighbour of its own")
+    return Outcome(Result.DONE)
+
+
+def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) -> Outcome:
+    """Make corosync reload its file, unless the action fails on the disk or corosync refuses the file."""
+    outcome = conffile.carry_out(machine.disk, machine.id, action)
+    if outcome.result is not Result.DONE:
+        return outcome
+    if machine.reload_refused:
+        return Outcome(Result.FAILED, "corosync refused the new configuration")
+    reload()
     return Outcome(Result.DONE)
 
 

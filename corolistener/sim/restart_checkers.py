@@ -82,26 +82,31 @@ class RestartChecker:
     def _still(self, node: NodeId, each: Restart) -> bool:
         """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
         world = self.world
-        corosync, daemon, past = world.totem.nodes.get(node), world.daemons.get(node), world.heap.now - each.since
-        if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
-            return False
-        if each.ring.limit is not None or each.ring.held:
-            return False  # the ring delivers no messages
-        others = each.others.items()
-        if any(world.daemons.get(node) is not was or was.paused or was.asked or was.poisoned for node, was in others):
+        daemon, past = world.daemons.get(node), world.heap.now - each.since
+        if not self._cluster_stable(node, each):
             return False
         if each.next is None and world.machines[node].barred:
             return False  # the daemon cannot start, and cli/let_go may have released its duties
-        if any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes):
-            return False  # the master may change: a new daemon checks at once whether its node can run the service
         if world.machines[node].status_lies:
             return False  # a new process checks the service once, and stops it if the hook reports it as broken
         if each.next is None and daemon is not None and past < world.options.timing.restart_ms - EARLY_MS:
             each.next = daemon
         if each.next is None:
             return daemon is None and past < world.options.timing.restart_ms - EARLY_MS
-        going = each.next is daemon and not (daemon.paused or daemon.asked or daemon.poisoned)
+        going = each.next is daemon and not _disturbed(daemon)
         return going and self._files(each.ring) == each.files and past < WATCHED_MS
+
+    def _cluster_stable(self, node: NodeId, each: Restart) -> bool:
+        """Return whether the node's ring is unchanged and quorate, and its machines and other daemons have no faults."""
+        world, corosync = self.world, self.world.totem.nodes.get(node)
+        if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
+            return False
+        if each.ring.limit is not None or each.ring.held:
+            return False  # the ring delivers no messages
+        if any(world.daemons.get(other) is not was or _disturbed(was) for other, was in each.others.items()):
+            return False
+        # After a problem the master may change: a new daemon checks at once whether its node can run the service.
+        return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
 
     def _rest(self, able: dict[NodeId, State]) -> None:
         """Record the daemons in a quorate ring with one settled view and a master. Only their restarts are checked."""
@@ -154,3 +159,8 @@ class RestartChecker:
 
     def _files(self, ring: "Ring") -> tuple[ConfigId, ...]:
         return tuple(self.world.machines[node].disk.load()[0].id for node in ring.nodes)
+
+
+def _disturbed(daemon: "Daemon") -> bool:
+    """Return whether the daemon is paused, was asked to leave, or was made to fail."""
+    return daemon.paused or daemon.asked or daemon.poisoned

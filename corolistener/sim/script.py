@@ -7,12 +7,12 @@ state.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from inspect import Parameter, signature
 
 from corolistener.core.configuration.transaction import Cause
-from corolistener.core.model.config import CloudAddress, OnTakeover, Serving, Timing
+from corolistener.core.model.config import CloudAddress
 from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.events import AddressConflict, AddressGone, Departure, DeviceCame
@@ -22,10 +22,10 @@ from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
 from corolistener.sim import checkers, cluster, corosync_lane, faults, seeds
 from corolistener.sim.script_faults import FaultVerbs
+from corolistener.sim.script_options import cluster_options
 from corolistener.sim.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
-from corolistener.sim.votequorum import read_quorum
 from corolistener.sim.votes_faults import without
-from corolistener.sim.world import Options, World
+from corolistener.sim.world import World
 
 HIDDEN = {
     NoteCode.ADDRESS_DROPPED,
@@ -172,21 +172,7 @@ class Teller(VmVerbs, FaultVerbs):
         priorities = [int(text) if text != "-" else None for text in named.get("priority", "50,40,30,20,10").split(",")]
         if not 1 <= int(count) <= len(priorities):
             raise ValueError(f"{count} nodes need as many priorities, and there are {len(priorities)}: priority=50,40,...")
-        timing = {name: int(value) for name, value in named.items() if name.endswith("_ms")}
-        if unknown := sorted(timing.keys() - {each.name for each in fields(Timing)}):
-            raise ValueError(f"no timing value named {unknown[0]!r}")
-        options = Options(
-            timing=Timing(**timing),
-            on_takeover=OnTakeover.KEEP if "keep" in words else OnTakeover.SWAP,
-            database="database" in words,
-            two_node="two_node" in words,
-            quorum=read_quorum(words),
-            serving=Serving(promotes="postgresql" in words, relocates="manager" in words),
-        )
-        if options.quorum.votes and len(options.quorum.votes) != int(count):
-            raise ValueError(f"{count} nodes need as many votes: votes=1,1,...")
-        if "no-cloud" in words:
-            options.cloud = None
+        options = cluster_options(count, words, named)
         replication = named["replication"].split(",") if "replication" in named else ()
         seed = int(named["seed"]) if "seed" in named else None
         later = [NodeId(int(each.removeprefix("n"))) for each in named.get("later", "").split(",") if each]

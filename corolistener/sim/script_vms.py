@@ -32,6 +32,7 @@ from corolistener.core.protocol.requests import (
     StopOrder,
 )
 from corolistener.ids import NodeId, VmName
+from corolistener.sim import cluster
 from corolistener.sim.agents import Manner
 from corolistener.sim.identity_faults import IDENTITY_FAULTS
 from corolistener.sim.start_faults import cold_start
@@ -97,7 +98,7 @@ class VmVerbs:
         `vms [watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N]`
         """
         assert self.world is not None
-        self.world.take_in(read_options(words))
+        cluster.plug_in(self.world, read_options(words))
 
     def do_vm(self, verb: str, *words: str) -> None:
         """Simulate a user's action on VMs.

@@ -155,6 +155,20 @@ class ServiceChecker:
 
     def _keep_account(self, rings: "dict[object, list[Daemon]]") -> None:
         now = self.world.heap.now
+        self._track_outages(now)
+        for ring, daemons in rings.items():
+            if self.changed.get(ring, (None, 0))[0] != tuple(map(id, daemons)):
+                self.changed[ring] = tuple(map(id, daemons)), now
+        self.changed = {ring: kept for ring, kept in self.changed.items() if ring in rings}
+        for daemon in self.world.daemons.values():
+            if daemon.pump.core.state.standing.epoch != NOWHERE:
+                self.lined.setdefault(daemon, now)
+        alone = [(ring, daemon) for ring, own in rings.items() for daemon in own if daemon not in self.masters]
+        pairs = [(daemon, node) for ring, daemon in alone for node in self._nodes(ring)]
+        self.together = {pair: self.together.get(pair, now) for pair in pairs}
+
+    def _track_outages(self, now: int) -> None:
+        """Record in `away` and `back` which daemons have failed or returned."""
         for node, machine in self.world.machines.items():
             daemon = self.world.daemons.get(node)
             if daemon is not None and daemon.responsive:
@@ -168,22 +182,15 @@ class ServiceChecker:
                 self.away[node] = Away(now, daemon is None)
             elif daemon is None and not away.dead:
                 self.away[node] = Away(now, dead=True, known=away.known)
-        for ring, daemons in rings.items():
-            if self.changed.get(ring, (None, 0))[0] != tuple(map(id, daemons)):
-                self.changed[ring] = tuple(map(id, daemons)), now
-        self.changed = {ring: kept for ring, kept in self.changed.items() if ring in rings}
-        for daemon in self.world.daemons.values():
-            if daemon.pump.core.state.standing.epoch != NOWHERE:
-                self.lined.setdefault(daemon, now)
-        alone = [(ring, daemon) for ring, own in rings.items() for daemon in own if daemon not in self.masters]
-        pairs = [(daemon, node) for ring, daemon in alone for node in self._nodes(ring)]
-        self.together = {pair: self.together.get(pair, now) for pair in pairs}
 
     def _who_knows(self, rings: "dict[object, list[Daemon]]") -> None:
-        """Record which daemons are aware of each daemon outage, and which masters each daemon has seen.
+        """Record which daemons are aware of each daemon outage, and which masters each daemon has seen."""
+        self._spread_outages(rings)
+        for daemons in rings.values():
+            self._spread_masters(daemons)
 
-        A daemon becomes aware of an outage by sharing a ring with the affected node, or with a daemon that is already aware.
-        """
+    def _spread_outages(self, rings: "dict[object, list[Daemon]]") -> None:
+        """Make a daemon aware of an outage if it shares a ring with the affected node, or with a daemon that is aware."""
         now, timing = self.world.heap.now, self.world.options.timing
         for node, away in self.away.items():
             if not self.world.machines[node].service:
@@ -195,19 +202,21 @@ class ServiceChecker:
                 there = corosync is not None and corosync.ring.id == ring and min(now - away.since, quiet_ms) >= notice_ms
                 if there or (quiet_ms >= SEEN_MS and any(daemon in away.known for daemon in daemons)):
                     away.known |= {daemon for daemon in daemons if daemon.responsive and _settled(daemon)}
-        for daemons in rings.values():
-            acting = {daemon.machine.id for daemon in daemons if daemon.pump.core.state.role.acting}
-            for daemon in daemons if acting else ():
-                self.masters.setdefault(daemon, set()).update(acting)
+
+    def _spread_masters(self, daemons: "list[Daemon]") -> None:
+        """Record the masters that the daemons of one ring see now, or have heard of from each other."""
+        acting = {daemon.machine.id for daemon in daemons if daemon.pump.core.state.role.acting}
+        for daemon in daemons if acting else ():
+            self.masters.setdefault(daemon, set()).update(acting)
+        for daemon in daemons:
+            s = daemon.pump.core.state
+            if s.elected.master is not None and s.quorate and s.lease.ever_held:
+                self.masters.setdefault(daemon, set()).add(s.elected.master)
+        each = [self.masters.get(daemon, set()) for daemon in daemons]
+        if any(known != each[0] for known in each):  # daemons in one ring exchange which masters they have seen
+            told = set[NodeId]().union(*each)
             for daemon in daemons:
-                s = daemon.pump.core.state
-                if s.elected.master is not None and s.quorate and s.lease.ever_held:
-                    self.masters.setdefault(daemon, set()).add(s.elected.master)
-            each = [self.masters.get(daemon, set()) for daemon in daemons]
-            if any(known != each[0] for known in each):  # daemons in one ring exchange which masters they have seen
-                told = set[NodeId]().union(*each)
-                for daemon in daemons:
-                    self.masters.setdefault(daemon, set()).update(told)
+                self.masters.setdefault(daemon, set()).update(told)
 
     # Start of a cluster
 
@@ -217,21 +226,26 @@ class ServiceChecker:
     def _started_too_soon(self, rings: "dict[object, list[Daemon]]") -> str | None:
         """Check that the cluster's first master waited for the daemons of all nodes in the ring before acting. The time that a
         member waited in an earlier ring counts, too."""
-        now, hello_ms = self.world.heap.now, self.world.options.timing.hello_ms
+        now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
         for ring, daemons in rings.items():
             acting = [daemon for daemon in daemons if daemon.pump.core.state.role.acting]
             if not acting or any(daemon in self.masters for daemon in daemons):
                 continue
             young = all(now - self.lined.get(daemon, now) <= SEEN_MS for daemon in daemons)
-            if young and now - self.changed[ring][1] < hello_ms * 9 // 10:
-                spoken = set(acting[0].pump.core.state.group.peers)
-                there = spoken | {daemon.machine.id for daemon in daemons}
-                out = [node for node in self._nodes(ring) if node not in there and not self.world.machines[node].barred]
-                since = {node: min(self.together.get((daemon, node), now) for daemon in daemons) for node in out}
-                late = [node for node in out if now - since[node] < hello_ms * 9 // 10]
+            if young and now - self.changed[ring][1] < wait_ms:
+                late = self._still_awaited(ring, daemons, acting[0], wait_ms)
                 if late:
                     return f"node {acting[0].machine.id} acts at the start, and nobody waited for the daemon of node {late[0]}"
         return None
+
+    def _still_awaited(self, ring: object, daemons: "list[Daemon]", master: "Daemon", wait_ms: int) -> list[NodeId]:
+        """Return the nodes of the ring whose daemon is missing, and for which no member has waited `wait_ms` yet."""
+        now = self.world.heap.now
+        spoken = set(master.pump.core.state.group.peers)
+        there = spoken | {daemon.machine.id for daemon in daemons}
+        out = [node for node in self._nodes(ring) if node not in there and not self.world.machines[node].barred]
+        since = {node: min(self.together.get((daemon, node), now) for daemon in daemons) for node in out}
+        return [node for node in out if now - since[node] < wait_ms]
 
     def swaps(self, node: NodeId, action: TicketedAction) -> str | None:
         """Check that a master swaps priorities only if it took over from another master."""

@@ -56,13 +56,16 @@ def _source(world: "World", node: NodeId, how: str, which: str, others: list[Mem
         return other.memory.backup() if other is not None and other.id != node else None
     if how == "another":
         return _of_another_cluster(memory, [each for each in world.machines if each != node])
-    backups = list(memory.backups)
-    if how == "snapshot":
-        if any(each.doubt for each in others) or any(machine.went_back is not None for machine in world.machines.values()):
-            return None
-        known = min((each.heard.get(node, Version()) for each in others), default=Version())
-        backups = [each for each in backups if each.version < known]
+    backups = _snapshots(world, node, others) if how == "snapshot" else list(memory.backups)
     return backups[-min(int(which), len(backups))] if backups else None
+
+
+def _snapshots(world: "World", node: NodeId, others: list[Memory]) -> list[Backup]:
+    """Return the node's backups that all other disks can recognize as outdated."""
+    if any(each.doubt for each in others) or any(machine.went_back is not None for machine in world.machines.values()):
+        return []
+    known = min((each.heard.get(node, Version()) for each in others), default=Version())
+    return [each for each in world.machines[node].memory.backups if each.version < known]
 
 
 def _of_another_cluster(memory: Memory, others: list[NodeId]) -> Backup:

@@ -9,15 +9,15 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
 from functools import partial
 
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.events import Departure, QuorumChanged, RingChanged, Running, VotesCounted
+from corolistener.core.protocol.events import Departure, QuorumChanged, RingChanged, Running
 from corolistener.engine.speech import Heard
 from corolistener.ids import NodeId
 from corolistener.sim import votequorum
 from corolistener.sim.arbiter import Arbiter
+from corolistener.sim.corosync_process import Corosync
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.rings import Item, Process, Ring, group_news
 from corolistener.sim.votequorum import Counting, FileRead
@@ -41,37 +41,6 @@ PACKED = 180
 """Bytes that corosync adds to each message in a packet."""
 
 Tell = Callable[[NodeId, list[Heard]], None]
-
-
-@dataclass(slots=True)
-class Corosync:
-    """The corosync process of one node. Its client is the node's daemon."""
-
-    ring: Ring
-    votes: Counting  # the votequorum state, including the currently loaded corosync.conf
-    processes: set[Process] = field(default_factory=set)
-    """The processes in the group."""
-    outbox: deque[Item] = field(default_factory=deque)
-    joined: bool = False  # True once the client has received the event for its own join
-    life: int = 0  # incremented whenever a client disconnects
-    pid: int = 0
-    """The process id of this corosync's client."""
-    deliver_due: int = 0
-    batch: list[None] | None = None
-    """Counts the ring items in the next delivery, which is scheduled for `deliver_due`: one placeholder per item."""
-    news_due: int = 0
-    news: int = 0
-    alone: bool = True  # True if this corosync has been alone in its ring since it started
-    frozen: bool = False
-    told: VotesCounted | None = None
-
-    @property
-    def group(self) -> set[NodeId]:
-        return {node for node, _ in self.processes}
-
-    @property
-    def file(self) -> FileRead:
-        return self.votes.file
 
 
 class Totem:
@@ -178,19 +147,26 @@ class Totem:
         """Update the rings after a node or network change: break rings that lost a member, and schedule new rings."""
         components = self._components()
         of = {node: component for component in components for node in component}
-        rings = {id(corosync.ring): corosync.ring for corosync in self.nodes.values()}
-        for ring in rings.values():
+        for ring in self._rings_of(self.nodes):
             whole = all(node in of and of[node] == of[ring.nodes[0]] and self._in(node, ring) for node in ring.nodes)
             if whole and ring.limit is not None:
                 self._mend(ring)
             elif not whole and ring.limit is None:
                 self._break(ring, of)
         for component in components:
-            inside = {id(self.nodes[node].ring): self.nodes[node].ring for node in component}
-            gone = {node for ring in inside.values() for node in ring.nodes} - component
-            if gone or len(inside) > 1:
-                delay = LEAVE_MS if gone and gone <= self.clean else LOSS_MS if gone else MERGE_MS
-                self.heap.after(self.chance.vary(*delay), partial(self._form, component))
+            self._form_later(component)
+
+    def _form_later(self, component: frozenset[NodeId]) -> None:
+        """Schedule a new ring for these nodes if they have lost a member or are in different rings."""
+        inside = self._rings_of(component)
+        gone = {node for ring in inside for node in ring.nodes} - component
+        if gone or len(inside) > 1:
+            delay = LEAVE_MS if gone and gone <= self.clean else LOSS_MS if gone else MERGE_MS
+            self.heap.after(self.chance.vary(*delay), partial(self._form, component))
+
+    def _rings_of(self, nodes: Iterable[NodeId]) -> list[Ring]:
+        """Return the current rings of these nodes, without duplicates."""
+        return list(dict.fromkeys(self.nodes[node].ring for node in nodes))
 
     def _in(self, node: NodeId, ring: Ring) -> bool:
         return node in self.nodes and self.nodes[node].ring is ring
@@ -239,8 +215,8 @@ class Totem:
     def _form(self, component: frozenset[NodeId]) -> None:
         if component not in self._components() or (self._disturbed(component) and self.chance.vary(*DISTURBED)):
             return
-        former = {id(self.nodes[node].ring): self.nodes[node].ring for node in component}
-        if len(former) == 1 and set(next(iter(former.values())).nodes) == component:
+        former = self._rings_of(component)
+        if len(former) == 1 and set(former[0].nodes) == component:
             return
         newest = max(self.nodes[node].file.version for node in component)
         stale = [n for n in sorted(component) if self.nodes[n].alone and self.nodes[n].file.version < newest]
@@ -249,21 +225,20 @@ class Totem:
                 self.stop(node, clean=True)
                 self.refused(node)
             return
+        self._install(component, former)
+
+    def _install(self, component: frozenset[NodeId], former: list[Ring]) -> None:
+        """Move these nodes from their `former` rings into one new ring."""
         nodes = tuple(sorted(component))
         seq = max(self.sequence[node] for node in nodes) + 4
         ring = Ring(RingId(seq, nodes[0]), nodes, done=dict.fromkeys(nodes, 0))
-        for old in former.values():
-            if old.limit is None:
-                old.limit = dict.fromkeys(old.nodes, len(old.log))
-        sides = [[n for n in nodes if self.nodes[n].ring is old] for old in former.values()]
-        for old, side in zip(list(former.values()), sides, strict=True):
-            self._recover(old, side)
+        sides = self._close(former, nodes)
         everybody = sorted({each for side in sides for each in self.nodes[side[0]].processes if each[0] in side})
-        gone = {node for old in former.values() for node in old.nodes} - component
+        gone = {node for old in former for node in old.nodes} - component
         ring.votes = {node: self.nodes[node].votes for node in nodes}
         for each in ring.votes.values():
             each.casts = False
-        self.arbiter.formed(ring, list(former.values()))
+        self.arbiter.formed(ring, former)
         votequorum.joined(ring.votes, bool(gone) and gone <= self.clean)
         for side in sides:
             for node in side:
@@ -271,6 +246,16 @@ class Totem:
         for node in nodes:
             self._flush(node)
         self.heap.after(votequorum.WINDOW_MS, partial(self._stand_alone, ring))
+
+    def _close(self, former: list[Ring], nodes: tuple[NodeId, ...]) -> list[list[NodeId]]:
+        """End the `former` rings and deliver their last messages. Returns `nodes`, grouped by their former ring."""
+        for old in former:
+            if old.limit is None:
+                old.limit = dict.fromkeys(old.nodes, len(old.log))
+        sides = [[n for n in nodes if self.nodes[n].ring is old] for old in former]
+        for old, side in zip(former, sides, strict=True):
+            self._recover(old, side)
+        return sides
 
     def _recover(self, ring: Ring, side: list[NodeId]) -> None:
         """Deliver an old ring's remaining messages. All nodes of `side` receive the same messages, including all they sent."""

@@ -1,13 +1,14 @@
 """The simulated world of a run: nodes with machines and daemons on a virtual corosync, in virtual time.
 
 The daemons run the real engine (Pump, lanes, journal) and the real core. Messages are really encoded, and coroconf really edits
-the files. Only the external systems are virtual. The `checkers` run after every event.
+the files. Only the external systems are virtual. sim/cluster plugs in the VMs and the checkers, which run after every event.
 """
 
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from corolistener.core.model.config import CloudAddress, Config, OnTakeover, Serving, Timing
 from corolistener.core.model.edits import Change
@@ -38,16 +39,19 @@ from corolistener.core.protocol.messages import Heartbeat, Message
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.engine.speech import Heard
 from corolistener.ids import Instant, NodeId
-from corolistener.sim import checkers, corosync_lane, manager, serving
+from corolistener.sim import corosync_lane, manager, serving
 from corolistener.sim.conffile import Disk
 from corolistener.sim.conffile import read as file_read
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machines import CONFIG_MS, LATENCY_MS, Machine, Port, do, fault_of
 from corolistener.sim.rings import decoded
 from corolistener.sim.totem import Totem
-from corolistener.sim.vms import Estate, VmOptions
 from corolistener.sim.votequorum import FileRead, QuorumOptions
 from corolistener.sim.watched import Crash, Watched
+
+if TYPE_CHECKING:
+    from corolistener.sim.checkers import Checker
+    from corolistener.sim.vms import Estate, VmOptions
 
 FAMILIES: tuple[Family, ...] = ("address", "lock", "service", "config", "store", "corosync")
 CONNECT_MS = (5, 1, 100)
@@ -82,7 +86,7 @@ class Options:
     database: bool = False
     two_node: bool = False
     quorum: QuorumOptions = field(default_factory=QuorumOptions)
-    vms: VmOptions | None = None
+    vms: "VmOptions | None" = None
     serving: Serving = Serving()
 
 
@@ -259,6 +263,9 @@ class Daemon:
 class World:
     """A simulated cluster and the operations on it. `told` records all log entries, answers and actions: (time, node, item)."""
 
+    checker: "Checker"
+    """Set by `cluster.plug_in` before the simulation starts, as is `estate` in a cluster with VMs."""
+
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
         self.heap, self.chance = Heap(), Chance(seed)
@@ -270,7 +277,6 @@ class World:
         self.drift = {node: self.chance.vary(0, -400, 400) for node in self.machines}
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
-        self.checker = checkers.Checker(self)
         self.looked, self.requests = -PULSE_MS, 0
         self.moments: list[Moment] = []
         self.sent: dict[type[Message], tuple[int, NodeId]] = {}
@@ -283,13 +289,6 @@ class World:
         self.edited = False
         """True after a manual edit of corosync.conf. corosync may run with the old file until the next change reloads it."""
         self._incarnations = 0
-        if options.vms is not None:
-            self.take_in(options.vms)
-
-    def take_in(self, options: VmOptions) -> None:
-        """Enable VMs in this simulated cluster. Must be called before the simulation starts."""
-        self.estate = Estate(self, options)
-        self.checker = checkers.Checker(self)
 
     def clock(self, node: NodeId) -> Instant:
         """Return the node's own CLOCK_BOOTTIME in ms, which drifts by parts per million."""

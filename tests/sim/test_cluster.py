@@ -1,0 +1,28 @@
+"""sim/cluster plugs the checkers and the VMs into a world that does not depend on them."""
+
+import subprocess
+import sys
+
+from corolistener.sim import cluster
+from corolistener.sim.vms import VmOptions
+from corolistener.sim.world import Options
+
+
+def test_the_world_imports_neither_checkers_nor_vms() -> None:
+    code = "import sys, corolistener.sim.world; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120).split()
+    assert not {"corolistener.sim.checkers", "corolistener.sim.vms"} & set(loaded)
+
+
+def test_vms_from_the_options_are_checked() -> None:
+    world = cluster.world([2, 1], Options(vms=VmOptions()))
+    assert world.checker.vms is not None
+    assert world.checker.vms.estate is world.estate
+
+
+def test_vms_that_are_plugged_in_later_are_checked() -> None:
+    world = cluster.world([2, 1])
+    assert [world.estate, world.checker.vms] == [None, None]
+    cluster.plug_in(world, VmOptions())
+    assert world.checker.vms is not None
+    assert world.checker.vms.estate is world.estate
