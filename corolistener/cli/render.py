@@ -61,11 +61,9 @@ REASON = {
     "not-master": "it is not master",
     "invariant-broken": "an invariant was violated",
     "placed": "it belongs here",
-    "returned": "this node is back, and it still belongs here",
     "placed-elsewhere": "it is now assigned to another node",
     "older-generation": "it has since been restarted on another node",
     "started-by-hand": "it was started by hand, and belongs elsewhere",
-    "node-lost": "its node is lost",
 }
 """Why an action was taken (core/protocol/actions.Reason)."""
 STATE = {"held": "held here", "none": "not held here", "in-doubt": "in doubt"}
