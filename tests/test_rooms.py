@@ -16,6 +16,8 @@ def test_every_room_keeps_to_its_floor() -> None:
 
 
 def test_the_daemon_only_asks_the_core_questions() -> None:
-    """core/questions.py has all that these rooms may know."""
-    files = [path for room in ("daemon", "effects", "wire/control") for path in (TOP / "corolistener" / room).rglob("*.py")]
+    """core/questions.py has all that these rooms may know. The journal is exempt: it saves and restores the whole state."""
+    rooms = ("daemon", "effects", "engine", "wire/control")
+    files = [path for room in rooms for path in (TOP / "corolistener" / room).rglob("*.py")]
+    files.remove(TOP / "corolistener/engine/journal.py")
     assert [path.name for path in files if re.search(r"core\.state\b", path.read_text())] == []

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from corolistener.core.broken import Broken
 from corolistener.core.membership import connectivity
+from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -23,7 +24,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 class Questions:
-    """The read-only interface of `Core`. Outside the core, only the engine and the simulator use
+    """The read-only interface of `Core`. Outside the core, only the journal and the simulator use
     `state` (tests/test_rooms.py)."""
 
     state: State
@@ -33,6 +34,11 @@ class Questions:
     def me(self) -> NodeId:
         """The id of this node."""
         return self.state.me
+
+    @property
+    def mode(self) -> Mode:
+        """The stage of this daemon's life cycle."""
+        return self.state.mode
 
     @property
     def ring(self) -> RingId:

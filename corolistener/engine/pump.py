@@ -137,7 +137,7 @@ class Pump:
         if self.broken is not None:
             self._step_broken(event, now)
             return
-        before = self.core.state.mode
+        before = self.core.mode
         try:
             actions = self.core.step(event, now)
             self.journal.keep(self.core, now, event, actions)
@@ -189,7 +189,7 @@ class Pump:
             case Leave():
                 self.teller.leave()
             case _:
-                self._lane(action).submit(action, self.core.state.group.ring, now)
+                self._lane(action).submit(action, self.core.ring, now)
 
     def _lane(self, action: TicketedAction) -> Lane:
         """Return the lane of an action. Lanes exist only while they are used: each VM and each fenced node has its own."""
@@ -218,4 +218,4 @@ class Pump:
 
     def _advance(self, now: Instant) -> None:
         for lane in self.lanes.values():
-            lane.advance(self.core.state.group.ring, now)
+            lane.advance(self.core.ring, now)

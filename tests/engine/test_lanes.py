@@ -1,5 +1,7 @@
 """Lanes: order, cancelled actions, deadlines. Every action gets exactly one outcome, whatever the effect does."""
 
+from typing import get_args
+
 import pytest
 
 from corolistener.core.model.config import CloudAddress
@@ -18,9 +20,10 @@ from corolistener.core.protocol.actions import (
     Until,
 )
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.lanes import Family
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.service_actions import FollowDatabase
-from corolistener.engine.lanes import KILL_MS, MIGRATION_MS, MOST, Lane
+from corolistener.engine.lanes import DEADLINES_MS, KILL_MS, MIGRATION_MS, MOST, Lane
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 from .neighbours import DONE, Prompt, Raising, Slow
@@ -232,3 +235,8 @@ def test_what_hangs_at_a_vm_does_not_keep_it_from_being_suspended() -> None:
     run.submit(MarkVm(Ticket(1), VmName("a"), 3), SuspendVm(Ticket(2), VmName("a"), Reason.QUORUM_LOST))
     assert run.ended == [(1, Result.SUPERSEDED)]
     assert run.begun == [1, 2]
+
+
+def test_every_family_has_a_deadline() -> None:
+    """A missing deadline would break the node at the first action of that family."""
+    assert set(DEADLINES_MS) == set(get_args(Family))
