@@ -86,23 +86,25 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):
             continue
-        name = action.vm.name if isinstance(action, StartVm) else action.name
-        row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
-        if row is None and instance is not None:
-            row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
-        if not admission.may_run_vms(s, now) or s.instances.held or s.replica.ledger.panic is not None:
-            return f"{action} while this node may not run VMs"
-        if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
-            continue
-        if (
-            row is None
-            or row.node != s.me
-            or row.frozen
-            or not replication.is_committed(s, row.vm.name, replication.committed(s))
-        ):
-            return f"{action}, placed {row}"
-        if bool(row.to) != isinstance(action, MigrateVm):
-            return f"{action} does not match the VM's move state: {row}"
+        if (evidence := _misplaced(s, action, now)) is not None:
+            return evidence
+    return None
+
+
+def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -> str | None:
+    """Return the evidence that one action violates `_runs_where_placed`, or None."""
+    name = action.vm.name if isinstance(action, StartVm) else action.name
+    row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
+    if row is None and instance is not None:
+        row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
+    if not admission.may_run_vms(s, now) or s.instances.held or s.replica.ledger.panic is not None:
+        return f"{action} while this node may not run VMs"
+    if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
+        return None
+    if row is None or row.node != s.me or row.frozen or not replication.is_committed(s, row.vm.name, replication.committed(s)):
+        return f"{action}, placed {row}"
+    if bool(row.to) != isinstance(action, MigrateVm):
+        return f"{action} does not match the VM's move state: {row}"
     return None
 
 

@@ -262,12 +262,7 @@ class Speech:
         return Delivered(sender, message, pid)
 
     def _group(self, event: GroupChanged, now: Instant) -> None:
-        there = event.processes or tuple((node, 0) for node in event.members)
-        self.partial = {each: heard for each, heard in self.partial.items() if each in there}
-        for node, _ in event.left:
-            if node not in event.members:
-                self.level.pop(node, None)
-                self.unknown.pop(node, None)
+        self._forget_departed(event)
         known = bool(self.pid and event.processes)
         joins = self.me in event.joined and not (known and self.joined)  # otherwise another process of this node joined
         self.joined = (self.me, self.pid) in event.processes if known else self.me in event.members
@@ -279,6 +274,15 @@ class Speech:
                 self.unknown[node] = now
         if event.joined:
             self._begin_anew()
+
+    def _forget_departed(self, event: GroupChanged) -> None:
+        """Drop the incomplete messages of processes that left the group, and the protocol levels of nodes that left."""
+        there = event.processes or tuple((node, 0) for node in event.members)
+        self.partial = {each: heard for each, heard in self.partial.items() if each in there}
+        for node, _ in event.left:
+            if node not in event.members:
+                self.level.pop(node, None)
+                self.unknown.pop(node, None)
 
     def _begin_anew(self) -> None:
         """Discard partly received messages and restart the long message being sent: a new daemon may have missed some parts.

@@ -166,6 +166,11 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
         s.local_file.ask((node for node, file in files.items() if file == goal and node != s.me), now, s.out)
     if not s.role.acting or not s.transaction.idle or not s.group.settled or s.local_file.busy:
         return
+    _start_next(s, files, now)
+
+
+def _start_next(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
+    """Start the master's own change, or else an operator's request, or else a reload that is due."""
     if now >= s.transaction.retry_at:
         _own(s, files, now)
     if (

@@ -152,8 +152,12 @@ class Transaction:
             self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
+        self._withdraw(self._shortfall(stored, len(files)), now, timing, out)
+
+    def _shortfall(self, stored: set[NodeId], members: int) -> str:
+        """Return a text with the number of members that stored the offer, and the reasons of the other members."""
         whys = "; ".join(f"node {n}: {why}" for n, why in sorted(self.refusals.items()) if n not in stored) or "no answer"
-        self._withdraw(f"stored by {len(stored)} of {len(files)} members ({whys})", now, timing, out)
+        return f"stored by {len(stored)} of {members} members ({whys})"
 
     def _installed(self, members: Iterable[NodeId], local_file: LocalFile, now: Instant, timing: Timing, out: Out) -> None:
         if self.cluster is not None and local_file.file == self.cluster.id:

@@ -39,20 +39,32 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
     if ProofKind.AGENT not in care.proofs:
         return
     fencing.requested -= {node for node in fencing.requested if presence.here(s, node) or ledger.proven(node) is not None}
-    unattended = (node for node in s.holders.unattended if not presence.here(s, node))
-    gone = sorted({*proofs.owed(s), *fencing.requested, *unattended})
-    wanted = [n for n in gone if n in care.agents and n in ledger.known and ledger.proven(n) is None]
+    wanted = _to_fence(s)
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
     ready = [node for node in wanted if node in s.fencing.requested or start_grace.over(s, node, now)]
     for node in [node for node in ready if now >= fencing.spared.get(node, now)]:
-        attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
-        if attempt.done_at is not None:
-            _judge(s, node, attempt, now)
-        elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
-            attempt.boot, attempt.ticket, attempt.spared = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
-            s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
-            s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
+        _attempt(s, node, now)
+
+
+def _to_fence(s: FencingScope) -> list[NodeId]:
+    """Return the lost nodes that need a proof and have a fence agent, sorted by id."""
+    care, fencing, ledger = s.config.care, s.fencing, s.replica.ledger
+    unattended = (node for node in s.holders.unattended if not presence.here(s, node))
+    gone = sorted({*proofs.owed(s), *fencing.requested, *unattended})
+    return [n for n in gone if n in care.agents and n in ledger.known and ledger.proven(n) is None]
+
+
+def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
+    """Evaluate the finished attempt to fence a node, or call the node's fence agent if an attempt is due."""
+    fencing, ledger = s.fencing, s.replica.ledger
+    attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
+    if attempt.done_at is not None:
+        _judge(s, node, attempt, now)
+    elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
+        attempt.boot, attempt.ticket, attempt.spared = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
+        s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
+        s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
 
 
 def _proves(s: FencingScope, node: NodeId) -> bool:

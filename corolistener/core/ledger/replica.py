@@ -107,15 +107,23 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
         if before is None:
             continue
         name = each.vm.name
-        left = [node for node in before.holders if node not in each.holders]
-        kept = [node for node in left if after.proven(node) is None and (each.frozen or not released(before, node))]
-        if before.frozen and ledger.panic is None and kept:
-            return f"{name} is frozen: {before.frozen}"
-        unproven = [node for node in left if after.proven(node) is None and not released(before, node)]
-        if unproven:
-            return f"{name} moved from node {unproven[0]} without a proof"
+        if why := _still_held(before, each, after, ledger.panic is not None, released):
+            return why
         if each.node not in before.holders and each.generation <= before.generation:
             return f"{name} moved to node {each.node} in generation {each.generation}"
         if each.generation < before.generation:
             return f"{name} went back to generation {each.generation}"
+    return ""
+
+
+def _still_held(before: Placed, row: Placed, after: Ledger, panic: bool, released: Callable[[Placed, NodeId], bool]) -> str:
+    """Return why `row` must not take the VM from its holders in `before`; '' if it may. `after` contains the proofs."""
+    name = row.vm.name
+    left = [node for node in before.holders if node not in row.holders]
+    kept = [node for node in left if after.proven(node) is None and (row.frozen or not released(before, node))]
+    if before.frozen and not panic and kept:
+        return f"{name} is frozen: {before.frozen}"
+    unproven = [node for node in left if after.proven(node) is None and not released(before, node)]
+    if unproven:
+        return f"{name} moved from node {unproven[0]} without a proof"
     return ""

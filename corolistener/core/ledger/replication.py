@@ -181,13 +181,19 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
     replica.take(message.rows)
     if message.rows.owned:
         s.group.ledger_owned()
+    _track_changed(s, message.rows)
+    return True
+
+
+def _track_changed(s: LedgerScope, rows: Rows) -> None:
+    """Record the ledger index at which each VM changed, and count the changes that concern this node."""
+    replica = s.replica
     uuids = {instance.vm.uuid for instance in s.instances.vms.values()}
-    for name in (*message.rows.forgotten, *(each.vm.name for each in message.rows.placed)):
+    for name in (*rows.forgotten, *(each.vm.name for each in rows.placed)):
         replica.changed[name] = replica.version.index
         replica.concerned += name in s.instances.vms
-    replica.concerned += any(each.vm.uuid in uuids for each in message.rows.placed)
-    replica.concerned += any(s.me in each.holders for each in message.rows.placed)
-    return True
+    replica.concerned += any(each.vm.uuid in uuids for each in rows.placed)
+    replica.concerned += any(s.me in each.holders for each in rows.placed)
 
 
 # -- sending and writing

@@ -81,9 +81,14 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
     if s.replica.trusted:
         return ""
     doubtful = [node for node in s.group.present if s.group.peers[node].doubt]
-    fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
     if not doubtful and _begun_only(s):
         return ""
+    return _too_few(s, found, doubtful, enough, told)
+
+
+def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId], enough: Enough, told: Enough) -> str:
+    """Return why the members that remember the ledger are too few; '' if they are enough. `found`: see `versions`."""
+    fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
     witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _new(s, node)]
     if enough(s, witnesses) or (not fresh and told(s, witnesses) and enough(s, s.group.present)):
         return ""

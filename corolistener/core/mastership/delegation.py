@@ -34,10 +34,16 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if not delegation.reported <= before:
         delegation.calls, delegation.again_at = 0, now
     if owed and now >= delegation.again_at:
-        delegation.ticket = s.out.ticket(Owner.DELEGATION)
-        owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
-        entries = (s.entry(each.node) for each in inputs.takers(s))
-        s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
+        _call_hook(s, owed)
+
+
+def _call_hook(s: MastershipScope, owed: list[Placed]) -> None:
+    """Call the hook with the VMs, sorted by priority, and with the nodes that can take them."""
+    delegation = s.delegation
+    delegation.ticket = s.out.ticket(Owner.DELEGATION)
+    owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
+    entries = (s.entry(each.node) for each in inputs.takers(s))
+    s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
 
 
 def _owed(s: MastershipScope) -> list[Placed]:

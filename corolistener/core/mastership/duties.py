@@ -6,6 +6,7 @@ restart, or a new decision during an action needs no special case."""
 from dataclasses import dataclass, field
 from enum import Enum
 
+from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.config import Timing
 from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.events import Found, Outcome, Result
@@ -104,8 +105,10 @@ class Duty:
         The change is reverted immediately, or after the action in flight. Repeated changes cause a back-off (see AT_ONCE).
         """
         self.disturbances = self.disturbances + 1 if now < self.corrected_at + CALM_MS else 1
-        pauses = min(2 ** max(0, self.disturbances - AT_ONCE) - 1, LONGEST_PAUSE)
-        self.corrected_at = Instant(now + timing.retry_first_ms * pauses)
+        backoff = Backoff(timing.retry_first_ms, (LONGEST_PAUSE + 1) * timing.retry_first_ms)
+        # Subtract the first delay, so that the pauses are 0, 1, 3, 7, 15, 16 times `retry_first_ms`.
+        pause_ms = backoff.pause_ms(1 + max(0, self.disturbances - AT_ONCE)) - backoff.first_ms
+        self.corrected_at = Instant(now + pause_ms)
         if self.ticket is None:
             self.had, self.retry_at = None, self.corrected_at
         else:
@@ -200,10 +203,7 @@ def wanted(duties: Duties, acting: bool, cleared: bool, planned: bool, addressed
     - `addressed`: True if a cloud IP is configured.
     """
     if not acting:
-        serving = duties.service.had is not False or duties.service.ticket is not None
-        late = planned and serving and not (duties.service.tried and not duties.service.toward)
-        kept = {duty.name: late and duty.had is True for duty in duties.all()}
-        return {**kept, DutyName.DATABASE: False, DutyName.SERVICE: False}
+        return _wanted_while_releasing(duties, planned)
     addressing = addressed and not duties.address.attempted
     start = cleared and not addressing
     relocated = duties.relocated_lock.keeps
@@ -216,3 +216,11 @@ def wanted(duties: Duties, acting: bool, cleared: bool, planned: bool, addressed
         DutyName.SERVICE: duties.service.keeps or (start and moved and locked),
         DutyName.RELOCATED_LOCK: relocated or (start and duties.service.had is True),
     }
+
+
+def _wanted_while_releasing(duties: Duties, planned: bool) -> dict[DutyName, bool]:
+    """Return the wanted duties of a node that does not act. A handover keeps address and locks while the service stops."""
+    serving = duties.service.had is not False or duties.service.ticket is not None
+    late = planned and serving and not (duties.service.tried and not duties.service.toward)
+    kept = {duty.name: late and duty.had is True for duty in duties.all()}
+    return {**kept, DutyName.DATABASE: False, DutyName.SERVICE: False}

@@ -83,8 +83,15 @@ def elect(
     eligible = [each for each in candidates if not against[each]]
     eligible = eligible or [each for each in candidates if against[each] == (Ineligible.UNABLE,)]
     if not eligible:
-        spare = [each for each in candidates if against[each] == (Ineligible.CONFIG,)]
-        spare = spare or [each for each in candidates if against[each] == (Ineligible.CONFIG, Ineligible.UNABLE)]
-        newest = max((each.file for each in spare), default=agreed)
-        eligible = [each for each in spare if each.file == newest]
+        eligible = _with_newest_file(candidates, against, agreed)
     return next((entry.id for entry in rank(each.entry for each in eligible if each.entry is not None)), None)
+
+
+def _with_newest_file(
+    candidates: tuple[Candidate, ...], against: dict[Candidate, tuple[Ineligible, ...]], agreed: ConfigId
+) -> list[Candidate]:
+    """Return the candidates with the newest file among those that lack only the agreed file, or else are also unable."""
+    spare = [each for each in candidates if against[each] == (Ineligible.CONFIG,)]
+    spare = spare or [each for each in candidates if against[each] == (Ineligible.CONFIG, Ineligible.UNABLE)]
+    newest = max((each.file for each in spare), default=agreed)
+    return [each for each in spare if each.file == newest]

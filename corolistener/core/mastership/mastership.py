@@ -225,16 +225,21 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
         wanted[DutyName.RELOCATED_LOCK] = False  # the manager is still relocating
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
-    for duty in s.duties.all():
-        again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
-        late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
-        if again or late or duty.due(wanted[duty.name], now):
-            _take_up(s, duty, wanted[duty.name], now)
+    _take_up_due(s, wanted, clear, now)
     _tell_waiting(s, s.role.acting and not clear and not s.duties.service.keeps, now)
     phase = duty_actions.phase_of(s.duties, s.role.acting, clear, addressed, not s.transaction.idle)
     if phase is not s.role.phase:
         s.role.phase = phase
         s.out.note(NoteCode.PHASE, phase=phase.value)
+
+
+def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
+    """Start an action for each duty that is due, is adopted but not verified, or takes too long to stop."""
+    for duty in s.duties.all():
+        again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
+        late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
+        if again or late or duty.due(wanted[duty.name], now):
+            _take_up(s, duty, wanted[duty.name], now)
 
 
 def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
@@ -281,13 +286,7 @@ def say(s: MastershipScope, now: Instant) -> None:
     """Send the messages that other members wait for: `Released` (duties), `Verdict` (readmission) or `Farewell` (leave)."""
     held = not s.duties.nothing_serves
     if s.mode is Mode.LEAVING:
-        still = not held and (watchdog.suspended(s) or watchdog.spared(s, now)) and not image_locks.leaves_locks(s)
-        still = still and (departure.told_at_rest(s) or not unlisted.named(s))
-        if _blind(s):
-            s.mode = Mode.LEFT  # send no `Farewell`, which would count as a proof: this node cannot check that no VM runs here
-            s.out.do(Leave())
-        elif s.role.farewell_at is not None or (still and watchdog.disarm(s)):
-            _leave(s, now)
+        _leave_when_ready(s, held, now)
         return
     if not s.group.settled:
         return
@@ -298,6 +297,17 @@ def say(s: MastershipScope, now: Instant) -> None:
     ready = s.duties.taken(s.config.cloud is not None) or not cleared(s, now)
     if s.role.acting and ready and s.transaction.idle:
         _admit(s)
+
+
+def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
+    """Leave the group when nothing runs here, or if this node cannot check its VMs. `held`: this node may still serve."""
+    still = not held and (watchdog.suspended(s) or watchdog.spared(s, now)) and not image_locks.leaves_locks(s)
+    still = still and (departure.told_at_rest(s) or not unlisted.named(s))
+    if _blind(s):
+        s.mode = Mode.LEFT  # send no `Farewell`, which would count as a proof: this node cannot check that no VM runs here
+        s.out.do(Leave())
+    elif s.role.farewell_at is not None or (still and watchdog.disarm(s)):
+        _leave(s, now)
 
 
 def _blind(s: MastershipScope) -> bool:

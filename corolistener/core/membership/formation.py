@@ -106,36 +106,20 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     left behind and had duties is quarantined (`disallowed`) until the master readmits it. If all nodes would be quarantined,
     the nodes with the newest epoch are exempt.
     """
-    key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
-    newest = max(key.values())
-    current = sorted(node for node in hellos if key[node] == newest)
-    pending = frozenset(n for node in current for n in hellos[node].pending)
-    kept = pending | _staying(hellos, current)
-    behind = frozenset(node for node in hellos if key[node] != newest and node not in kept)
+    current, pending, behind = _by_epoch(hellos)
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
     force = committed if committed is not None and committed.config.version > first.agreed.version else None
-    shut_out = {
-        node
-        for node, hello in hellos.items()
-        if hello.disallowed or (node in behind and (hello.held_resources or hello.holding))
-    }
-    if shut_out >= set(hellos):
-        shut_out -= set(current)
-    # Ignore the `claims` of nodes with an older epoch. They can list a possible holder of the service that the cluster has
-    # since ruled out, and no member could rule it out a second time.
-    told = hellos.values() if newest[0] == NOWHERE else [hellos[node] for node in current]
-    claimed = {n for hello in told for n in hello.claims if n not in hellos}
-    claimed |= {node for node, hello in hellos.items() if hello.holding}
+    shut_out = _quarantined(hellos, current, behind)
+    claims, unattended = _claims(hellos, current)
     doubtful = doubts.doubted(hellos)
-    step = max((hello.epoch.step for hello in hellos.values() if hello.epoch.seq == ring.seq), default=-1)
     return Formed(
         peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
         agreed=force.config if force is not None else first.agreed,
         nodes=force.nodes if force is not None else first.nodes,
         database=any(hellos[node].database for node in current),
-        epoch=Epoch(ring.seq, step + 1),
-        claims=frozenset(claimed),
-        unattended=frozenset(n for hello in hellos.values() for n in hello.unattended if n not in hellos and n in claimed),
+        epoch=_next_epoch(hellos, ring),
+        claims=claims,
+        unattended=unattended,
         pending=pending - set(hellos),
         master=first.master or None,
         remembering=frozenset(n for n, hello in hellos.items() if hello.epoch != Epoch() or hello.holding),
@@ -144,6 +128,46 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
         first=first.first,
         met=frozenset(hellos).union(*(hello.met for hello in hellos.values())),
     )
+
+
+def _by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[NodeId], frozenset[NodeId]]:
+    """Return the nodes with the newest epoch (sorted), the nodes that they list as restarting, and the nodes left behind."""
+    key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
+    newest = max(key.values())
+    current = sorted(node for node in hellos if key[node] == newest)
+    pending = frozenset(n for node in current for n in hellos[node].pending)
+    kept = pending | _staying(hellos, current)
+    behind = frozenset(node for node in hellos if key[node] != newest and node not in kept)
+    return current, pending, behind
+
+
+def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: frozenset[NodeId]) -> set[NodeId]:
+    """Return the nodes that must wait until the master readmits them."""
+    shut_out = {
+        node
+        for node, hello in hellos.items()
+        if hello.disallowed or (node in behind and (hello.held_resources or hello.holding))
+    }
+    if shut_out >= set(hellos):
+        shut_out -= set(current)
+    return shut_out
+
+
+def _claims(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
+    """Return the possible holders of the service, and those of them that are absent and reported as unattended."""
+    # Ignore the `claims` of nodes with an older epoch. They can list a possible holder of the service that the cluster has
+    # since ruled out, and no member could rule it out a second time.
+    told = hellos.values() if hellos[current[0]].epoch == NOWHERE else [hellos[node] for node in current]
+    claimed = {n for hello in told for n in hello.claims if n not in hellos}
+    claimed |= {node for node, hello in hellos.items() if hello.holding}
+    unattended = frozenset(n for hello in hellos.values() for n in hello.unattended if n not in hellos and n in claimed)
+    return frozenset(claimed), unattended
+
+
+def _next_epoch(hellos: dict[NodeId, Hello], ring: RingId) -> Epoch:
+    """Return the epoch of the new view: the step after the last view that any member had in this ring."""
+    step = max((hello.epoch.step for hello in hellos.values() if hello.epoch.seq == ring.seq), default=-1)
+    return Epoch(ring.seq, step + 1)
 
 
 def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:

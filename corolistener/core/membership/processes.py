@@ -67,17 +67,8 @@ class Processes:
         match event:
             case GroupChanged(members, processes=processes):
                 return (event,) if members and not processes else self._changed(event)
-            case Delivered(sender, Hello() as hello, pid) if pid and hello.pid in (0, pid):
-                return self._hello(event, sender, hello, pid, out) if sender != self.me or pid == self.pid else ()
-            case Delivered(sender, Committed(), pid) if pid and self._daemon(sender) is None:
-                self.early.setdefault((sender, pid), {})[None] = event
-                return ()
-            case Delivered(sender, Absent(node=node), pid) if pid and self._daemon(sender) is None:
-                self.early.setdefault((sender, pid), {})[node] = event
-                return ()
-            case Delivered(sender, message, pid) if pid:
-                named = isinstance(message, Vacated) and message.pid in (0, pid)
-                return (event,) if named or self._daemon(sender) == pid else ()
+            case Delivered() if event.pid:
+                return self._delivered(event, out)
             case BadMessage(sender, _, pid) | Speaking(sender, pid) if pid:
                 return (event,) if self._daemon(sender) in (None, pid) else ()
             case CorosyncLost():
@@ -86,6 +77,22 @@ class Processes:
             case _:
                 pass
         return (event,)
+
+    def _delivered(self, event: Delivered, out: Out) -> tuple[Event, ...]:
+        """Accept, buffer or drop a message, depending on whether the sending process is its node's daemon."""
+        sender, pid = event.sender, event.pid
+        match event.message:
+            case Hello() as hello if hello.pid in (0, pid):
+                return self._hello(event, sender, hello, pid, out) if sender != self.me or pid == self.pid else ()
+            case Committed() if self._daemon(sender) is None:
+                self.early.setdefault((sender, pid), {})[None] = event
+                return ()
+            case Absent(node=node) if self._daemon(sender) is None:
+                self.early.setdefault((sender, pid), {})[node] = event
+                return ()
+            case message:
+                named = isinstance(message, Vacated) and message.pid in (0, pid)
+                return (event,) if named or self._daemon(sender) == pid else ()
 
     @property
     def newcomers(self) -> set[NodeId]:

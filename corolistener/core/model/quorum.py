@@ -73,9 +73,14 @@ def wholes(
     ledger = {node: every[node] for nodes in known for node in nodes}
     found = [Whole.of_votes(ledger | listed, device) for listed in entries]
     alone = [Whole.of_votes({node: every[node] for node in nodes}, device) for nodes in known if nodes]
+    return tuple(dict.fromkeys([*found, *_additional(alone, found, device)]))
+
+
+def _additional(alone: list[Whole], found: list[Whole], device: int) -> list[Whole]:
+    """Return the lists in `alone` that the lists in `found` do not make redundant."""
     apart = [each for each in alone if not all(_meet(whole, each) for whole in found)]
     # In each additional list, the quorum device must have fewer votes than all nodes of the list together.
-    return tuple(dict.fromkeys([*found, *(Whole(each.votes, min(device, each.all - 1)) for each in apart)]))
+    return [Whole(each.votes, min(device, each.all - 1)) for each in apart]
 
 
 def _meet(whole: Whole, part: Whole) -> bool:

@@ -238,17 +238,7 @@ class Ledger:
         """Apply a change."""
         for name in (*rows.forgotten, *(each.vm.name for each in rows.placed)):
             self._forget(name)
-        for node in rows.dismissed:
-            self.known.pop(node, None)
-            self.proofs.pop(node, None)
-            self.maintenance.pop(node, None)
-        for node in rows.voided:
-            self.proofs.pop(node, None)
-        for node in rows.recalled:
-            self.maintenance.pop(node, None)
-        self.maintenance.update({each.node: each for each in rows.maintenance})
-        self.known.update({each.node: each for each in rows.known})
-        self.proofs.update({each.node: each for each in rows.proven})
+        self._take_nodes(rows)
         for each in rows.placed:
             self.placements[each.vm.name] = each
             if each.vm.uuid:
@@ -267,6 +257,20 @@ class Ledger:
             self.extras.pop((extra.kind, extra.key), None)
             if extra.text:
                 self.extras[extra.kind, extra.key] = extra
+
+    def _take_nodes(self, rows: Rows) -> None:
+        """Apply the part of a change that is about nodes: first the removals, then the new rows."""
+        for node in rows.dismissed:
+            self.known.pop(node, None)
+            self.proofs.pop(node, None)
+            self.maintenance.pop(node, None)
+        for node in rows.voided:
+            self.proofs.pop(node, None)
+        for node in rows.recalled:
+            self.maintenance.pop(node, None)
+        self.maintenance.update({each.node: each for each in rows.maintenance})
+        self.known.update({each.node: each for each in rows.known})
+        self.proofs.update({each.node: each for each in rows.proven})
 
     def _forget(self, name: VmName) -> None:
         """Remove the placement of this VM and its index entries."""

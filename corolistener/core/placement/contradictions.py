@@ -56,6 +56,11 @@ def _contradiction(vms: Mapping[VmName, Vm], vm: Vm, nodes: Collection[NodeId], 
     if not _allowed(own, nodes):
         limits = [f"{each.name} only on {_listed(each.nodes, names)}" for each in own if each.nodes is not None]
         return f"no node is left for {' and '.join(sorted(each.name for each in own))}: {', '.join(limits)}"
+    return _too_few_nodes(own, parts, nodes, names)
+
+
+def _too_few_nodes(own: list[Vm], parts: list[list[Vm]], nodes: Collection[NodeId], names: Mapping[NodeId, str]) -> str:
+    """Return why an `apart` group of the VMs in `own` cannot be spread over the allowed nodes; '' if all groups can."""
     for group in sorted({group for each in own for group in each.apart}):
         members = [part for part in parts if any(group in each.apart for each in part)]
         choices = [_allowed(part, nodes) for part in members]
