@@ -9,11 +9,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from radon.complexity import add_inner_blocks, cc_visit_ast
+from radon.visitors import Function
 
 TOP = Path(__file__).resolve().parent.parent
 PACKAGE = TOP / "corolistener"
 MODULES = sorted(PACKAGE.rglob("*.py"))
 FUNCTION_MOST = 60
+COMPLEXITY_MOST = 15
 MODULE_MOST = {"core": 400}
 MODULE_MOST_ELSEWHERE = 500
 ASYNCHRONOUS = {"client", "daemon", "effects"}
@@ -49,6 +52,12 @@ def name(path: Path) -> str:
 def module(request: pytest.FixtureRequest) -> tuple[Path, ast.Module]:
     path: Path = request.param
     return path, ast.parse(path.read_text(encoding="utf-8"))
+
+
+def test_functions_have_few_branches(module: tuple[Path, ast.Module]) -> None:
+    """radon also counts `and`, `or`, conditional expressions and comprehensions. The McCabe check of ruff does not."""
+    functions = [each for each in add_inner_blocks(cc_visit_ast(module[1])) if isinstance(each, Function)]
+    assert {each.name: each.complexity for each in functions if each.complexity > COMPLEXITY_MOST} == {}
 
 
 def test_modules_are_small_and_have_a_caption(module: tuple[Path, ast.Module]) -> None:
