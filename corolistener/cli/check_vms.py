@@ -72,7 +72,12 @@ def needs(found: Found) -> Iterator[Finding]:
             me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
     except ClientError:  # another check reports an unreachable daemon
         return
-    for need in next((node.get("lacks") or () for node in told["nodes"] if node["id"] == me), ()):
+    own = {node["id"]: node for node in told["nodes"]}.get(me, {})
+    for name in own.get("blocked", ()):  # an older daemon does not send this key
+        yield Finding(
+            WARNING, "vms", f"{name} cannot start here, because a different VM has its name: rename or undefine that VM"
+        )
+    for need in own.get("lacks") or ():
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
         yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
     for why in ("bound", "unkept"):

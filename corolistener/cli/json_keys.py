@@ -141,6 +141,7 @@ NODE: Keys = {
     "limit": Key("number or null", "The maximum number of VMs. Also null if there is no limit."),
     "storages": Key("array of string or null", "The storage that the node can access."),
     "lacks": Key("array of string or null", "What VMs need and the node does not have, for example: bridge vmbr1."),
+    "blocked": Key("array of string", "VMs that cannot start on the node, because a different VM there has the same name."),
     "vms": Key("number", "Number of VMs that should run on the node. A moving VM counts on both nodes."),
     "maintenance": Key("object or null", "Maintenance details. Null if the node is not in maintenance."),
     "maintenance.drained": Key("boolean", "Whether the node's VMs are moved to other nodes."),

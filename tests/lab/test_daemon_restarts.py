@@ -1,5 +1,7 @@
 """A restart of the daemon has no effect on the cluster or on VMs that it manages: safety.md, rule 22."""
 
+import os
+
 import pytest
 
 from lab.cluster import CLOUD_IP
@@ -7,7 +9,8 @@ from lab.stories import PATIENT, masters_in_log, noted, settled, status
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
-TIMES = 25
+TIMES = int(os.environ.get("LAB_RESTARTS", "25"))
+"""Restarts of the master's daemon. A slave's daemon restarts after every fifth."""
 
 
 @pytest.fixture(autouse=True)
@@ -36,6 +39,11 @@ def test_the_masters_daemon_is_restarted_again_and_again() -> None:
             n1.start_daemon(supervised=True)
             wait_for(lambda: status(n1).get("phase") == "settled", f"restart {number}: n1 is master with everything")
             assert n1.holds(CLOUD_IP), f"restart {number}: the address stayed"
+            if number % 5 == 0:
+                n2.cli("prepare-restart")
+                n2.stop_daemon()
+                n2.start_daemon(supervised=True)
+                settled(made.cluster, n1)
         settled(made.cluster, n1)
         assert not [line for node in made.cluster.nodes for line in noted(node, "disallowed")]
         assert n1.service_log() == service, "the service never stopped"

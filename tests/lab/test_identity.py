@@ -6,6 +6,7 @@ running twice at once.
 
 import json
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -140,6 +141,20 @@ def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
         n1.hypervisor.virsh("destroy", "test")
         wait_for(lambda: "frozen" not in listed(n2, "test"), "with the twin gone it is as before")
         assert n1.hypervisor.states() == {"test": "shut off"}, "the twin's definition is its user's"
+        wait_for(lambda: "test cannot start here" in n1.cli("check", check=False).stdout, "`check` names the conflict")
+
+
+def test_vms_that_are_destroyed_and_undefined_together_do_not_come_back() -> None:
+    """Rule 14: libvirt's list can lack a VM before the event with the cause arrives. That must not count as a crash."""
+    with vms(nodes=1, fencing=PATIENT) as made:
+        node, names = made.node(1), [f"end{number}" for number in range(8)]
+        for name in names:
+            made.start(name, node)
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda name: node.hypervisor.virsh(f"destroy {name}; undefine {name}"), names))
+        wait_for(lambda: all(noted(node, "vm-forgotten", vm=name) for name in names), "all are removed from the ledger")
+        assert node.hypervisor.states() == {}
+        assert not noted(node, "vm-crashed")
 
 
 # -- libvirt's hook

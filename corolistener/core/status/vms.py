@@ -82,6 +82,7 @@ class CarrierStatus:
       maintenance, disallowed, hypervisor-silent and settings.
     - `capacity`: the node's capacity; None if unknown.
     - `free_kib`, `vms`: the free memory and the number of VMs. Both include VMs that will start on or move to the node.
+    - `blocked`: the VMs that cannot start on the node, because a different VM with the same name is defined there.
     """
 
     node: NodeId
@@ -92,6 +93,7 @@ class CarrierStatus:
     free_kib: int
     vms: int
     maintenance: Maintenance | None
+    blocked: tuple[VmName, ...] = ()
 
 
 @dataclass(slots=True)
@@ -336,6 +338,7 @@ def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int
         free_kib=kept - used_kib,
         vms=vms,
         maintenance=s.replica.ledger.maintenance.get(node),
+        blocked=tuple(vm for vm, _ in peer.inventory.blocked) if peer is not None else (),
     )
 
 

@@ -118,6 +118,7 @@ def _carrier(status: CarrierStatus) -> Frame:
         "why": status.why,
         **_capacity(status.capacity, status.free_kib),
         "vms": status.vms,
+        "blocked": list(status.blocked),
         "maintenance": None
         if maintenance is None
         else {"drained": maintenance.drained, "by": maintenance.by, "leaving": bool(maintenance.incarnation)},
