@@ -12,3 +12,5 @@ class Entry(NamedTuple):
     severity: int
     meaning: str
     remedy: str = ""
+    fields: tuple[str, ...] = ()
+    """The names of all fields that a line with this code can have."""

@@ -1,17 +1,40 @@
-"""Every log code is emitted somewhere, and has a severity and a meaning. Codes for problems also have a remedy."""
+"""Every log code is emitted somewhere, and has a severity, a meaning and its fields. Codes for problems also have a remedy."""
 
 import ast
 import logging
-from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.daemon import log_pages
 from corolistener.daemon.catalogue import CATALOGUE, severity_of
+from tests.daemon.log_calls import TELLERS, UNKNOWN, LogCall, all_calls, calls_in, key_of_pair, nodes
 
 ROOT = Path(__file__).parents[2]
-TELLERS = {"say", "note", "tell", "_say", "_tell"}
-"""Names of the functions that take a log code, in the daemon and in its effects."""
+INDIRECT = {
+    "core/mastership": {"lock-taken": "lock", "lock-released": "lock"},
+    "daemon/connection": dict.fromkeys(("control-bad-frame", "control-error", "control-slow"), "pid uid"),
+    "daemon/budgets": dict.fromkeys(("control-bad-frame", "control-error", "control-slow", "control-full"), "times"),
+    "daemon/chronicle": {"action": "action vm node to former lock generation version reason", "cluster-state": "answer"},
+    "daemon/last_words": {"last-words": "at why warnings incident"},
+    "effects/addresses/cloud": {
+        "address-held": "kept prefix unannounced removed_from",
+        "address-dropped": "removed_from absent",
+    },
+    "effects/lockfiles": {
+        "lock-taken": "kept aside empty",
+        "lock-released": "removed aside absent",
+        "locks-cleared": "removed aside failed",
+    },
+    "effects/service": {"database-taken": "moved", "service-started": "", "service-stopped": ""},
+    "effects/watchdog": {"watchdog": "mode identity timeout_ms asked_ms adopted kept stoppable unused"},
+}
+"""Fields that a call site does not show, by their origin: the facts of an outcome, and fields that a wrapper adds.
+
+The tests check that the origin has these names. They cannot check which of the origin's codes gets which name."""
+NOT_LOGGED = {"effects/watchdog": {"armed", "stopped"}}
+"""Facts of outcomes that reach no log entry."""
 
 
 def emitted() -> set[str]:
@@ -36,10 +59,20 @@ def said() -> set[str]:
     return found
 
 
-def nodes(*rooms: str) -> Iterator[ast.AST]:
-    for room in rooms:
-        for path in (ROOT / "corolistener" / room).rglob("*.py"):
-            yield from ast.walk(ast.parse(path.read_text()))
+def produced() -> dict[str, list[str]]:
+    """Return the fields that each code can have: those at its call sites, and those in INDIRECT."""
+    found: dict[str, list[str]] = {code: [] for code in CATALOGUE}
+    for call in all_calls():
+        for code in call.codes:
+            found[code] += [name for name in call.fields if name != UNKNOWN]
+    for codes in INDIRECT.values():
+        for code, names in codes.items():
+            found[code] += names.split()
+    return found
+
+
+def indirect_fields(*places: str) -> set[str]:
+    return {name for place in places for names in INDIRECT[place].values() for name in names.split()}
 
 
 def test_every_code_is_emitted() -> None:
@@ -52,6 +85,52 @@ def test_the_catalogue_has_every_code_and_no_other() -> None:
     assert len(said()) > 40
     text = "".join(path.read_text() for room in ("daemon", "effects") for path in (ROOT / "corolistener" / room).rglob("*.py"))
     assert not [code for code in CATALOGUE.keys() - core if text.count(f'"{code}"') < 2]
+
+
+def test_every_field_that_is_logged_is_listed() -> None:
+    assert not {(code, name) for code, names in produced().items() for name in names if name not in CATALOGUE[code].fields}
+
+
+def test_every_listed_field_can_be_logged() -> None:
+    assert not {(code, name) for code, names in produced().items() for name in CATALOGUE[code].fields if name not in names}
+
+
+def test_the_call_sites_of_every_code_are_found() -> None:
+    assert {code for call in all_calls() for code in call.codes} == CATALOGUE.keys()
+
+
+def test_fields_that_a_call_site_does_not_show_have_an_origin() -> None:
+    hidden = {code for call in all_calls() if UNKNOWN in call.fields for code in call.codes}
+    assert hidden <= {code for codes in INDIRECT.values() for code in codes}
+    added = {name for call in all_calls() if not call.codes for name in call.fields}
+    assert added - {UNKNOWN} <= indirect_fields(*INDIRECT)
+
+
+@pytest.mark.parametrize("place", INDIRECT)
+def test_indirect_fields_match_their_origin(place: str) -> None:
+    if place.startswith("effects/"):
+        facts = {key for node in nodes(place) if (key := key_of_pair(node))}
+        assert indirect_fields(place) == facts - NOT_LOGGED.get(place, set())
+    else:
+        literals = {node.value for node in nodes(place) if isinstance(node, ast.Constant)}
+        keywords = {node.arg for node in nodes(place) if isinstance(node, ast.keyword)}
+        assert not indirect_fields(place) - literals - keywords
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "out.note(NoteCode.LEFT, new=1)",
+        "s.tell('master', NoteCode.LEFT, new_=1)",
+        "any_name('left', {'new': 1})",
+        "more = {'new': 1}; log.say('left', **more)",
+        "Note(NoteCode.LEFT, (('new', '1'),))",
+        "out.note(TABLE[1], new=1)",
+    ],
+)
+def test_a_new_field_is_found_in_each_form_of_call(body: str) -> None:
+    tree = ast.parse(f"TABLE = {{1: NoteCode.LEFT}}\ndef f(): {body}")
+    assert list(calls_in(tree)) == [LogCall(["left"], ["new"])]
 
 
 def test_whatever_is_wrong_has_a_remedy() -> None:
