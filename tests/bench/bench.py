@@ -30,18 +30,21 @@ with contextlib.redirect_stdout(io.StringIO()):
 print(json.dumps(sorted(sys.modules)))
 """
 QUORUM_NOTE = (
-    "Quorum callback: as corosync told it on the new master, by whichever of two dispatched it first: a probe process of its"
-    " own on corosync's quorum service, at the daemon's priority, or the daemon itself."
+    "Quorum callback: the time at which the daemon or a probe on the new master received corosync's callback, whichever was"
+    " earlier. The probe is a separate client of corosync's quorum service, and runs at the daemon's priority."
 )
 FIRST_NOTE = "{cause}: the probe was first in {probe} of {count}."
 WITNESS_NOTE = (
-    "Address: the kernel's netlink news as read by a witness process on the node, or the first ARP, which the daemon sends"
-    " afterwards, whichever was earlier. ARP: the kernel's stamp of the frame arriving at the bridge. Token 150 ms, all nodes"
-    " on one machine, whose processors the surviving nodes share."
+    "Address: the time at which an observer process on the node read the kernel's netlink notification, or the time of the"
+    " first ARP frame if that was earlier (the daemon sends it after adding the address). ARP: the kernel's timestamp of the"
+    " frame at the bridge. The token timeout is 150 ms. All nodes run on one machine and share its processors."
 )
-LIST_NOTE = "-l: whole processes on a node, spawn to exit, alternating in one run, all at the same real-time priority."
+LIST_NOTE = (
+    "-l: each process is timed on a node from spawn to exit. The commands alternate in one run, at the same real-time priority."
+)
 IDLE_NOTE = (
-    "Proportional memory flatters three daemons on one machine, which share their libraries; resident is the bound for one."
+    "Proportional memory understates the use of a single daemon, because the three daemons on one machine share their"
+    " libraries. Resident memory is the upper bound for one daemon."
 )
 
 Progress = Callable[[str], None]
@@ -67,7 +70,7 @@ class Bench:
         taken = []
         for number in range(1, count + 1):
             taken.append(happen())
-            self.progress(f"{what} {number}/{count}: {ms(taken[-1].began, taken[-1].address):.0f} ms in all")
+            self.progress(f"{what} {number}/{count}: {ms(taken[-1].began, taken[-1].address):.0f} ms in total")
         return taken
 
 
@@ -102,7 +105,7 @@ def report(bench: Bench, cause: str, taken: list[Takeover]) -> None:
     first = [each.seen_by for each in taken].count("probe")
     values = [ms(each.news or each.quorum, each.address) for each in taken]
     note = FIRST_NOTE.format(cause=cause.capitalize(), probe=first, count=len(taken))
-    bench.add(f"{cause}: first news in the daemon → address on the device", "ms", values, note)
+    bench.add(f"{cause}: daemon sees the node leave → address on the device", "ms", values, note)
     bench.add(f"{cause}: failure → address on the device", "ms", [ms(each.began, each.address) for each in taken])
 
 
@@ -110,10 +113,10 @@ def clean_stop(bench: Bench, scene: Scene) -> None:
     """Stop the master's node cleanly. Measures from SIGTERM to the address on the next node, and corosync's part of it."""
     taken = bench.repeat("stop", scene.stop, bench.count("stop"))
     values = [ms(each.began, each.address) for each in taken]
-    bench.add("clean stop of the master's node: SIGTERM → address on the next", "ms", values, median=120)
-    bench.add("  of it the daemon's own end: SIGTERM → ended", "ms", [ms(each.began, each.ended) for each in taken])
+    bench.add("clean stop of the master's node: SIGTERM → address on the next master", "ms", values, median=120)
+    bench.add("  of which the daemon's shutdown: SIGTERM → exit", "ms", [ms(each.began, each.ended) for each in taken])
     values = [ms(each.ended, each.quorum) for each in taken]
-    bench.add("  corosync's own part: its SIGTERM → quorum callback on the next", "ms", values)
+    bench.add("  of which corosync: its SIGTERM → quorum callback on the next master", "ms", values)
 
 
 def listing(bench: Bench, scene: Scene) -> None:
@@ -154,7 +157,7 @@ def imports(bench: Bench, scene: Scene) -> None:
         bad = [name for name in modules if any(name == each or name.startswith(f"{each}.") for each in forbidden)]
         note = f"Imported by -l {how} a daemon and not allowed: {', '.join(bad)}." if bad else ""
         bench.add(f"forbidden modules imported by -l, {how} a daemon", "modules", [float(len(bad))], note, most=0)
-        bench.add(f"modules imported by -l in all, {how} a daemon", "modules", [float(len(modules))])
+        bench.add(f"modules imported by -l in total, {how} a daemon", "modules", [float(len(modules))])
 
 
 def loaded(node: Node) -> list[str]:
@@ -188,7 +191,7 @@ def planned(bench: Bench) -> None:
 def ledgers(bench: Bench) -> None:
     """Measure in virtual time how long a ledger of 100,000 VMs takes to open if one of three nodes has an older one."""
     taken = opens_within(started(100_000))
-    assert taken is not None, "it does not open"
+    assert taken is not None, "the ledger did not open"
     bench.add("ledger of 100,000 VMs opens", "s", [taken / 1000], "virtual seconds from power on")
 
 
@@ -323,7 +326,7 @@ def main() -> int:
     try:
         run(bench, options.parts, options.wait, not options.no_store)
     except (LabError, AssertionError) as error:
-        print(f"bench: {error}\nbench: what was measured until then:", file=sys.stderr)
+        print(f"bench: {error}\nbench: results before the error:", file=sys.stderr)
         whole = False
     where = f"{start}; load average {place.load():.1f} after"
     if options.json:

@@ -15,8 +15,8 @@ from bench.figures import Figure
 TALKER, CROWD = CHECKOUT / "tests/lab/talker.py", Path(__file__).with_name("crowd.py")
 USERS = {"root": [], "another user": ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]}
 PORTS_NOTE = (
-    "Ports: three nodes send at once, one send() for each message, until all have all; the order is checked. Raw CPG: the same"
-    " loop on our binding, alternating with it; both at real-time priority."
+    "Ports: three nodes send at the same time, one send() for each message, until every node has received all messages. The"
+    " order is checked. Raw CPG: the same loop directly on the CPG binding. The two alternate, both at real-time priority."
     " The daemon packs waiting messages into one CPG message; the raw loop does not."
 )
 LAG_NOTE = (

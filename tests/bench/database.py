@@ -13,14 +13,14 @@ from bench.figures import Figure
 
 ROUNDS = 7
 NOTE = (
-    "Database: times from the logs of the new master and of its PostgreSQL, without fsync. Its own promotion lasts from"
+    "Database: times from the logs of the new master and of its PostgreSQL, without fsync. PostgreSQL's promotion lasts from"
     " `received promote request` to `ready to accept connections`. No promotion may begin before the proof."
 )
 NAMES = (
     "master killed: quorum callback → database writable",
-    "  of it the proof by the fence agent",
-    "  of it PostgreSQL's own promotion",
-    "  of it corolistener and its hook",
+    "  of which the proof by the fence agent",
+    "  of which PostgreSQL's own promotion",
+    "  of which corolistener and its hook",
 )
 
 

@@ -86,7 +86,7 @@ def listing(node: Node) -> None:
 def populate(cluster: Cluster) -> dict[str, Node]:
     """Start two VMs on each node, like their users. Returns the node of each VM when the cluster manages all of them."""
     homes = {name: cluster.nodes[place // 2] for place, name in enumerate(VMS)}
-    with step(f"six VMs are started, and come into the cluster's care: {', '.join(VMS)}"):
+    with step(f"six VMs are started, and the cluster manages them: {', '.join(VMS)}"):
         for name, node in homes.items():
             cluster.storage.create_image(name)
             node.hypervisor.define(name)
@@ -210,7 +210,7 @@ def run(keep: bool, token: int | None) -> None:
     directory = kept_directory() if keep else None
     if directory:
         kept.make_room(directory)
-    heading(f"Three nodes in network namespaces on {NETWORK}.0/24, the seed's corosync.conf, token {timers['token']} ms")
+    heading(f"Three nodes in network namespaces on {NETWORK}.0/24, the example corosync.conf, token {timers['token']} ms")
     settings = vm_settings(SEED["nodes"], {})
     cluster = Cluster(**SEED, **timers, directory=directory, hypervisor=True, settings=settings)
     cluster.up()
@@ -262,7 +262,7 @@ def main() -> int:
     """Run the program. Returns its exit status."""
     options = parser().parse_args()
     if options.token is not None and options.token < 100:
-        print("demo: a token below 100 ms is none that corosync can keep", file=sys.stderr)
+        print("demo: the token timeout must be at least 100 ms", file=sys.stderr)
         return 2
     if reason := cannot():
         print(f"demo: {reason}", file=sys.stderr)

@@ -48,7 +48,7 @@ class Figure:
         }  # fmt: skip
 
 
-HEADS = ("figure", "n", "median", "min", "max", "unit", "to reach", "reached")
+HEADS = ("figure", "n", "median", "min", "max", "unit", "target", "reached")
 
 
 def number(value: float) -> str:

@@ -63,7 +63,7 @@ class Scene:
 
     def calm(self) -> tuple[Node, Node]:
         """Wait until one node has all duties of the master and the cluster is settled. Returns it and the next in rank."""
-        found = wait_for(self._at_rest, "one master, everybody eligible, one file everywhere", LIMIT_S, 0.2)
+        found = wait_for(self._at_rest, "one master, all nodes eligible, the same file on all nodes", LIMIT_S, 0.2)
         return found[0], found[1]
 
     def _at_rest(self) -> list[Node]:
@@ -122,7 +122,11 @@ class Scene:
             happen(master)
             wait_for(lambda: _spoken(sight, heir), f"{heir.name} announces the address", LIMIT_S, 0.05)
             if both:
-                wait_for(lambda: stamps.first(sight.on(master), stamps.dropped(CLOUD_IP)), "the cut master lets go", LIMIT_S)
+                wait_for(
+                    lambda: stamps.first(sight.on(master), stamps.dropped(CLOUD_IP)),
+                    "the isolated master releases the address",
+                    LIMIT_S,
+                )
             time.sleep(AFTER_S)
             taken = _taken(sight, heir, master, began)
             return (_released(taken, sight, master) if both else taken), master
@@ -158,7 +162,7 @@ def _taken(sight: Sight, heir: Node, victim: Node, began: int) -> Takeover:
     address, arp = stamps.first(facts, stamps.held(CLOUD_IP)), _spoken(sight, heir)
     quorum = next((fact for fact in facts if fact["kind"] == "quorum" and victim.nodeid not in fact["nodes"]), None)
     if address is None or arp is None or quorum is None:
-        raise AssertionError(f"{heir.name} took over, but its witnesses did not see all of it: {facts}")
+        raise AssertionError(f"{heir.name} took over, but some events were not observed: {facts}")
     probed, told = int(quorum["wall"]), _told(heir, quorum, began)
     first = probed if told is None else min(probed, told)
     seen_by = "probe" if first == probed else "daemon"
@@ -182,5 +186,5 @@ def _released(taken: Takeover, sight: Sight, master: Node) -> Takeover:
     probed = stamps.first(facts, lambda fact: fact["kind"] == "quorum" and not fact["quorate"])
     lost, gone = stamps.earliest(told, probed), stamps.first(facts, stamps.dropped(CLOUD_IP))
     if lost is None or gone is None:
-        raise AssertionError(f"{master.name} was cut, but its witnesses did not see all of it: {facts}")
+        raise AssertionError(f"{master.name} was cut, but some events were not observed: {facts}")
     return replace(taken, lost=lost, gone=gone)

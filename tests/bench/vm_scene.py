@@ -141,7 +141,7 @@ class Estate(Vms):
         files = {node: self.cluster.directory / f"{node.name}-{names[0]}" for node in (n1, n2)}
         watching = [libvirt_news.start(node, file) for node, file in files.items()]
         try:
-            wait_for(lambda: all(stamps.facts(file) for file in files.values()), "libvirt is listened to")
+            wait_for(lambda: all(stamps.facts(file) for file in files.values()), "the listener for libvirt's events is ready")
             time.sleep(max(REST_S, self._settled_at - time.monotonic()))
             began = time.time_ns()
             tell(n3.init.pid, signal.SIGKILL)
@@ -169,7 +169,7 @@ class Estate(Vms):
             "started": stamps.first(heard, _libvirt("started", names)),
         }
         if None in told.values():
-            raise AssertionError(f"the VMs run elsewhere, but not all of it was seen: {told}")
+            raise AssertionError(f"the VMs run elsewhere, but some events were not observed: {told}")
         return Rescue(began, *(int(each or 0) for each in told.values()), running, spread)
 
     def back(self) -> None:
@@ -187,7 +187,7 @@ class Estate(Vms):
             nodes = status(asked).get("nodes", [])
             return len(nodes) == 3 and not any(each["why"] for each in nodes) and all(map(self.capable, self.cluster.nodes))
 
-        wait_for(so, "all nodes are there", LIMIT_S, 0.2)
+        wait_for(so, "all nodes have joined", LIMIT_S, 0.2)
 
     def own_starts(self, spread: Sequence[int]) -> int:
         """Return the ns that libvirt alone needs to start as many VMs on each node: from the first call until all run."""

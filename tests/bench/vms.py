@@ -24,22 +24,25 @@ LOST, QUICK_LOST, CUT, IDLE_VMS = 30, 4, 10, 100
 IDLE_S, QUICK_IDLE_S, REST_S = 60.0, 3.0, 20.0
 HYPERVISOR = "guests interpreted by QEMU (TCG)"
 KILL_NOTE = (
-    "Node killed: SIGKILL of everything on it; the agent is a program that finds it without power. In order: the first lines"
-    " `view` and `fencing` of any daemon, the master's line `proven` (all stamped when their event came in); libvirt's news"
-    " that the VM is defined on the new node, heard by a process there, so that libvirt's own definition of it counts as"
-    " ours; its news that it is started, suspended; QEMU's own stamp of its first instruction. An agent is not believed while"
-    " knet says that the link to the node stands; when it fell is corosync's own word on the master. A part is negative where"
-    " news was heard late, or where the daemon began before the quorum callback, with the news that the node left its group."
+    "Node killed: all its processes get SIGKILL, and the fence agent finds the node powered off. The measured points are, in"
+    " order: the first log lines `view` and `fencing` of any daemon, and the master's line `proven` (each with the time of"
+    " its event); libvirt's event that the VM is defined, received by a process on the new node (so libvirt's time to define"
+    " the VM counts as corolistener's); libvirt's event that the VM has started suspended; QEMU's timestamp of the first"
+    " instruction. An agent's result is not accepted while knet reports the link to the node as up. The time of the link"
+    " failure comes from corosync's log on the master. An interval is negative if an event was received late, or if the"
+    " daemon reacted to the node leaving the group before the quorum callback."
 )
 MANY_NOTE = (
-    "Lost VMs: the master's line `proven` to QEMU's stamp of the last one's first instruction, beside libvirt-python alone"
-    f" on the same two nodes, as many on each, {PARALLEL} at a time: define, create suspended, resume; from the first call"
+    "Lost VMs: from the master's line `proven` to QEMU's timestamp of the last VM's first instruction. For comparison,"
+    " libvirt-python alone defines, creates (suspended) and resumes the same number of VMs on each of the same two nodes,"
+    f" {PARALLEL} at a time, timed from the first call."
 )
 CUT_NOTE = (
-    "Link cut: the node's own line `quorum-lost`, stamped when corosync's callback came in, to QEMU's stamp of the"
-    " last stop; beside it ten VMs there that nobody cares for, suspended by ten threads at once, first call to last stop."
+    "Link cut: from the node's line `quorum-lost`, which has the time of corosync's callback, to QEMU's timestamp of the"
+    " last stop. For comparison, ten threads suspend ten unmanaged VMs on that node in parallel, timed from the first call to"
+    " the last stop."
 )
-IDLE_NOTE = "A hundred VMs of libvirt's test hypervisor, which lives in the daemon's own process and counts as its own."
+IDLE_NOTE = "The 100 VMs use libvirt's test hypervisor. It runs inside the daemon's process, so the figures include it."
 TEST_NODE = "<node><cpu><mhz>2000</mhz><model>x</model><active>{cpus}</active><nodes>1</nodes><sockets>1</sockets>"
 TEST_NODE += "<cores>{cpus}</cores><threads>1</threads></cpu><memory>67108864</memory>{domains}</node>"
 TEST_VM = """<domain type='test'><name>{name}</name><uuid>{uuid}</uuid><memory unit='MiB'>16</memory><vcpu>1</vcpu>
@@ -69,7 +72,7 @@ def figures(rounds: int | None, quick: bool, progress: Progress) -> Iterator[Fig
                 yield from many_lost(estate, lost, many, progress)
                 yield from cut(estate, few, progress)
     yield from idle(QUICK_IDLE_S if quick else IDLE_S, quick, progress)
-    progress(f"vms: {time.monotonic() - begun:.0f} s in all")
+    progress(f"vms: {time.monotonic() - begun:.0f} s in total")
 
 
 def killed(estate: Estate, profile: str, rounds: int, progress: Progress) -> Iterator[Figure]:
@@ -77,18 +80,18 @@ def killed(estate: Estate, profile: str, rounds: int, progress: Progress) -> Ite
     found: list[Rescue] = []
     for number in range(1, rounds + 1):
         found.append(estate.rescued(1))
-        progress(f"vms: kill, {profile}, {number}/{rounds}: {(found[-1].running[0] - found[-1].killed) / MS:.0f} ms in all")
+        progress(f"vms: kill, {profile}, {number}/{rounds}: {(found[-1].running[0] - found[-1].killed) / MS:.0f} ms in total")
         estate.back()
     name, reach = f"node killed, {profile}: SIGKILL → its VM runs elsewhere", REACH_S[profile] * 1000
     parts: tuple[tuple[str, Callable[[Rescue], float], float | None], ...] = (
         (name, lambda r: r.running[0] - r.killed, reach),
-        ("  corosync: SIGKILL → view without it", lambda r: r.seen - r.killed, None),
-        ("  ours: view → fencing", lambda r: r.fencing - r.seen, None),
+        ("  corosync: SIGKILL → view without the node", lambda r: r.seen - r.killed, None),
+        ("  corolistener: view → fencing", lambda r: r.fencing - r.seen, None),
         ("  agent, and knet's link: fencing → proof", lambda r: r.proven - r.fencing, None),
         ("    knet: SIGKILL → its link is down", lambda r: r.unlinked - r.killed, None),
-        ("  ours: proof → libvirt on the new node has defined it", lambda r: r.told - r.proven, 50),
+        ("  corolistener: proof → libvirt on the new node has defined the VM", lambda r: r.told - r.proven, 50),
         ("  libvirt: defined → started, suspended", lambda r: r.started - r.told, None),
-        ("  ours and libvirt: started → it runs", lambda r: r.running[0] - r.started, None),
+        ("  corolistener and libvirt: started → running", lambda r: r.running[0] - r.started, None),
     )
     for name, part, goal in parts:
         yield Figure(name, "ms", tuple(part(each) / MS for each in found), median=goal, note=KILL_NOTE)
@@ -110,7 +113,7 @@ def many_lost(estate: Estate, lost: int, rounds: int, progress: Progress) -> Ite
     yield Figure(f"{lost} VMs lost: proof → all of them run", "ms", tuple(each / MS for each in times), note=MANY_NOTE)
     yield Figure(f"{lost} VMs, libvirt's own time for the same starts", "ms", tuple(each / MS for each in own), note=MANY_NOTE)
     ratios = tuple(ours / its for ours, its in zip(times, own, strict=True))
-    yield Figure(f"{lost} VMs lost: ours : libvirt's own", "×", ratios, median=1.15, note=MANY_NOTE)
+    yield Figure(f"{lost} VMs lost: corolistener : libvirt alone", "×", ratios, median=1.15, note=MANY_NOTE)
 
 
 def cut(estate: Estate, rounds: int, progress: Progress) -> Iterator[Figure]:
@@ -132,7 +135,7 @@ def cut(estate: Estate, rounds: int, progress: Progress) -> Iterator[Figure]:
 
 def idle(seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:
     """Measure a daemon with a hundred VMs, and two daemons without VMs."""
-    progress(f"vms: {IDLE_VMS} VMs at rest for {seconds:g} s")
+    progress(f"vms: {IDLE_VMS} VMs idle for {seconds:g} s")
     settings = {"vms": {"uri": f"test://{TEST_FILE}", "shared_storage": ["/srv/shared"]}}
     with Cluster(3, settings=settings, **ORDINARY) as cluster:
         names = [f"idle-{number}" for number in range(IDLE_VMS)]
@@ -141,7 +144,7 @@ def idle(seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:
         cluster.start_corosync()
         cluster.wait_quorate()
         cluster.start_daemons()
-        wait_for(lambda: all(cared_for(node, names) for node in cluster.nodes), f"{IDLE_VMS} VMs in care", LIMIT_S, 0.5)
+        wait_for(lambda: all(cared_for(node, names) for node in cluster.nodes), f"{IDLE_VMS} VMs are managed", LIMIT_S, 0.5)
         time.sleep(0 if quick else REST_S)
         pids = [pid for node in cluster.nodes if (pid := node.pid("daemon"))]
         spent = cost.shares(pids, seconds)

@@ -44,13 +44,13 @@ MODES: dict[Mode, frozenset[Mode]] = {
     Mode.BROKEN: frozenset(),
 }
 PHASES: dict[Phase, str] = {
-    Phase.IDLE: "not acting, and nothing is held",
-    Phase.RELEASING: "not acting, and something is still held",
-    Phase.HOLDING: "acting; the cloud IP has not been tried yet",
+    Phase.IDLE: "the node is not acting as master and holds no duties",
+    Phase.RELEASING: "the node is not acting as master, but still holds a duty",
+    Phase.HOLDING: "the node is acting as master; its first attempt to add the cloud IP has not finished",
     Phase.WAITING: "a former master may still be running the service",
-    Phase.TAKING: "this is a move: the database is being taken into use",
-    Phase.STARTING: "the service lock and the service are being taken",
-    Phase.RELOCATING: "the relocated lock is being taken",
-    Phase.REWRITING: "corosync.conf is being changed everywhere",
-    Phase.SETTLED: "everything a master has is had, or was tried and is being retried",
+    Phase.TAKING: "the service is moving to this node, which is taking over the database",
+    Phase.STARTING: "the master is acquiring the service lock and starting the service",
+    Phase.RELOCATING: "the master is acquiring the relocated lock",
+    Phase.REWRITING: "the master is changing corosync.conf on all nodes",
+    Phase.SETTLED: "the master holds all its duties, or is retrying those that failed",
 }
