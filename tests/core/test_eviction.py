@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.fencing import eviction
+from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.machine import Core
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry, Unreconciled
@@ -16,7 +17,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import KillNode
 from corolistener.core.state import State
-from corolistener.ids import Instant, NodeId, VmName
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 ME, OTHER, BACK, BEGIN = NodeId(1), NodeId(2), NodeId(3), Instant(1000)
 NODES, RING = (ME, OTHER, BACK), RingId(8, ME)
@@ -84,6 +85,10 @@ def _excused(s: State) -> None:
     s.replica.ledger.take(Rows(maintenance=(Maintenance(BACK, False, "ops"),)))
 
 
+def _being_fenced(s: State) -> None:
+    s.fencing.attempts[BACK] = Attempt("boot-3", Ticket(7))
+
+
 def _held(s: State) -> None:
     s.config = replace(s.config, care=replace(s.config.care, disallowed=Unreconciled.HOLD))
 
@@ -112,7 +117,7 @@ def _moved_there(s: State) -> None:
     s.replica.ledger.take(Rows(placed=(Placed(A, BACK, 3),)))
 
 
-@pytest.mark.parametrize("change", [_excused, _held, _needed, _panic, _admitted, _unstable, _gone, _moved_there])
+@pytest.mark.parametrize("change", [_excused, _being_fenced, _held, _needed, _panic, _admitted, _unstable, _gone, _moved_there])
 def test_it_stays(change: Callable[[State], None]) -> None:
     s = master()
     ended(s, BEGIN)
