@@ -161,9 +161,7 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
     `listed` contains (id, name) for each node. Raises RequestRefused, with the possible nodes in its message, unless exactly
     one node matches.
     """
-    found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
-    if not found and (number := NUMBERED.fullmatch(node)):
-        found = {each for each, _ in listed if each == int(number[1])}
+    found = _matching(node, listed)
     if len(found) == 1:
         return found.pop()
     if found:
@@ -172,6 +170,14 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
     near = nearest(node, [name for _, name in listed])
     there = vm_words.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
     raise RequestRefused("no-such-node", f"there is no node {node!r}; there are {there}{near}")
+
+
+def _matching(node: str, listed: Sequence[tuple[int, str]]) -> set[int]:
+    """Return the ids of the nodes that match the input. A form such as `n4` counts only if no name or id matches."""
+    found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
+    if not found and (number := NUMBERED.fullmatch(node)):
+        found = {each for each, _ in listed if each == int(number[1])}
+    return found
 
 
 def _whole(text: str) -> bool:

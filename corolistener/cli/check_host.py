@@ -111,25 +111,30 @@ def enabled(unit: str) -> bool:
 def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
     """Yield the findings about `said`, the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file."""
     loaded = [dict(line.split("=", 1) for line in unit.splitlines() if "=" in line) for unit in said.strip().split("\n\n")]
-    wrong = False
+    ours = next((unit for unit in loaded if unit.get("Id") == UNIT and unit.get("LoadState") == "loaded"), {})
+    problems = [*_state_problems(loaded), *(_missing_relations(ours, shipped_unit) if ours else ())]
+    yield from (Finding(WARNING, "systemd", text) for text in problems)
+    if not problems:
+        yield Finding(OK, "systemd", f"{UNIT} and {COROSYNC} start at boot, and in the right order")
+
+
+def _state_problems(loaded: list[dict[str, str]]) -> Iterator[str]:
+    """Yield a warning for each unit that is not installed, not enabled, or changed on disk."""
     for unit in loaded:
         name = unit.get("Id", "")
         if unit.get("LoadState") not in ("loaded", None):
-            yield Finding(WARNING, "systemd", f"{name} is {unit['LoadState']}: install the unit")
+            yield f"{name} is {unit['LoadState']}: install the unit"
         # corosync.service need not be enabled, because our unit starts it.
         elif name == UNIT and unit.get("UnitFileState") == "disabled":
-            yield Finding(WARNING, "systemd", f"{name} does not start at boot: systemctl enable {name}")
+            yield f"{name} does not start at boot: systemctl enable {name}"
         elif unit.get("NeedDaemonReload") == "yes":
-            yield Finding(WARNING, "systemd", f"{name} was changed on disk: systemctl daemon-reload")
-        else:
-            continue
-        wrong = True
-    ours = next((unit for unit in loaded if unit.get("Id") == UNIT and unit.get("LoadState") == "loaded"), {})
-    for relation in ("After", "Before", "Wants") if ours else ():
+            yield f"{name} was changed on disk: systemctl daemon-reload"
+
+
+def _missing_relations(ours: dict[str, str], shipped_unit: str) -> Iterator[str]:
+    """Yield a warning for each kind of dependency in which our loaded unit lacks an entry of the shipped unit."""
+    for relation in ("After", "Before", "Wants"):
         lines = [line.partition("=")[2] for line in shipped_unit.splitlines() if line.startswith(f"{relation}=")]
         if missing := sorted(set(" ".join(lines).split()) - set(ours.get(relation, "").split())):
             text = f"{UNIT} lacks {relation}={' '.join(missing)}: at a shutdown, VMs may be killed before they are moved"
-            yield Finding(WARNING, "systemd", f"{text}; install the unit of version {corolistener.__version__}")
-            wrong = True
-    if not wrong:
-        yield Finding(OK, "systemd", f"{UNIT} and {COROSYNC} start at boot, and in the right order")
+            yield f"{text}; install the unit of version {corolistener.__version__}"

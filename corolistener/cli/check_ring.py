@@ -19,7 +19,7 @@ from corolistener.daemon.settings import Settings
 from corolistener.effects import corosync_check
 from corolistener.effects.keys import AUTHKEY
 from corolistener.effects.names import address_of, unresolved
-from corolistener.effects.pull import Pull, compare
+from corolistener.effects.pull import Pull, PullResult, compare
 from corolistener.errors import ConfigError
 
 PATIENCE_S = 0.8
@@ -118,6 +118,11 @@ def others(found: Found) -> Iterator[Finding]:
     for address, why in asked.failures:
         if why.startswith("refused: "):
             yield Finding(WARNING, "key", f"{address} does not answer `config pull` of this node: {why}")
+    yield from _clocks(asked, names)
+
+
+def _clocks(asked: PullResult, names: str) -> Iterator[Finding]:
+    """Compare this node's clock with the clocks of the nodes that answered. `names` lists these nodes."""
     wrong = [answer for answer in asked.answers if abs(answer.ahead_s) > CLOCK_S]
     for answer in wrong:
         where = "ahead of" if answer.ahead_s > 0 else "behind"
@@ -228,10 +233,7 @@ def names(found: Found) -> Iterator[Finding]:
     """Check that the host names of nodes and fence devices resolve without DNS, because the name server may itself be a VM."""
     nodes = [address for node in found.facts.nodes for address in node.addresses] if found.facts is not None else []
     wanted = {"corosync can neither start nor load a change": nodes, "their nodes cannot be fenced": _devices(found)}
-    try:
-        known = {word for line in HOSTS.read_text(errors="replace").splitlines() for word in line.partition("#")[0].split()[1:]}
-    except OSError:
-        known = set()
+    known = _local_names()
     remote = {so: sorted({name for name in listed if not address_of(name)} - known) for so, listed in wanted.items()}
     lost = set(unresolved([name for listed in remote.values() for name in listed], PATIENCE_S))
     for so, listed in remote.items():
@@ -242,6 +244,14 @@ def names(found: Found) -> Iterator[Finding]:
         else:
             continue
         yield Finding(WARNING, "names", f"{text}; write the names into {HOSTS}, or use addresses")
+
+
+def _local_names() -> set[str]:
+    """Return the host names in the hosts file, or an empty set if the file is unreadable."""
+    try:
+        return {word for line in HOSTS.read_text(errors="replace").splitlines() for word in line.partition("#")[0].split()[1:]}
+    except OSError:
+        return set()
 
 
 def _devices(found: Found) -> list[str]:

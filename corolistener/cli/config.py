@@ -17,6 +17,7 @@ from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
 
 if TYPE_CHECKING:
     from corolistener.effects.confstore import Version, Versions
+    from corolistener.effects.pull import PullResult
 
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
@@ -179,6 +180,12 @@ def _pull(args: argparse.Namespace) -> int:
     found = pull(wanted)
     if args.token not in ("", "-"):
         complain("others can see a token on the command line in the list of processes: give --token - or --token-file FILE")
+    _report_pull(found)
+    return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+
+
+def _report_pull(found: "PullResult") -> None:
+    """Print the failures, the warnings, the written files and the result of a pull."""
     for address, why in found.failures:
         complain(f"{address}: {why}")
     for warning in found.warnings:
@@ -188,7 +195,6 @@ def _pull(args: argparse.Namespace) -> int:
     if found.settings is not None:
         print(f"wrote {found.settings}, copied from node {found.answers[0].node}: adapt the values that differ on this machine")
     print(render.pulled(found.result.value, found.local, found.chosen))
-    return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
 
 
 def join_token(args: argparse.Namespace) -> str:

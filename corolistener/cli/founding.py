@@ -214,9 +214,7 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
     """
     which = units.UNITS if corosync else units.DAEMON
     shipped_files = unpackaged() if units.systemd() else {}
-    own = [Path(hooks.DIRECTORY, hooks.PLACE), *shipped_files]
-    own += [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
-    restorers, before, opened = [restorer(path) for path in (*replaced, *own)], None, False
+    restorers, before, opened = [restorer(path) for path in (*replaced, *_own_files(shipped_files))], None, False
     try:
         steps()
         found = settings(args)
@@ -231,18 +229,31 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
             print("restarting corosync and corolistener" if corosync else f"starting corolistener; {UNTOUCHED}", flush=True)
             _restart(Path(found.cluster.corosync_conf), which)
     except BaseException:
-        if before is not None:
-            units.withdraw(before, which)
-        if opened:
-            certificates.stop_listening()
-        for restore in restorers:
-            restore()
-        if before is not None:
-            units.resume(before)
+        _roll_back(restorers, which, before, opened)
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
     if units.systemd() and found.vms.uri is not None:
         _after_vms(new_hook and not opened)
+
+
+def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
+    """Return the files that the setup may write besides the configuration: libvirt's hook, the units and the certificates."""
+    certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
+    return [Path(hooks.DIRECTORY, hooks.PLACE), *shipped_files, *certificate_files]
+
+
+def _roll_back(
+    restorers: Iterable[Callable[[], None]], which: Sequence[str], before: units.Before | None, opened: bool
+) -> None:
+    """Undo a failed setup. `before` is None if no unit was restarted. `opened`: the setup made libvirt listen for TLS."""
+    if before is not None:
+        units.withdraw(before, which)
+    if opened:
+        certificates.stop_listening()
+    for restore in restorers:
+        restore()
+    if before is not None:
+        units.resume(before)
 
 
 def _restart(conf: Path, which: Sequence[str]) -> None:
@@ -343,6 +354,6 @@ def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
         each = different[0]
         return Seen(f"a member, but {each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here")
-    equal = " with equal settings" if len(members) > 1 else ""
-    shown = f"node{'s' if len(members) > 1 else ''} {', '.join(map(str, members))}"
+    equal, noun = (" with equal settings", "nodes") if len(members) > 1 else ("", "node")
+    shown = f"{noun} {', '.join(map(str, members))}"
     return Seen(f"node {me} is a member of cluster {cluster}{equal}: {shown}; master is node {status['master']}", 0)

@@ -5,11 +5,13 @@ import json
 import os
 import shlex
 import subprocess
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from corolistener.cli import ask, manager, render
 from corolistener.cli.verbs import EX_USAGE, complain, nearest
 from corolistener.client import ClientError
+from corolistener.core.model.config import NodeEntry
 from corolistener.daemon.settings import Settings, shipped_hook
 from corolistener.effects import trust
 from corolistener.errors import ConfigError, RequestRefused
@@ -114,12 +116,16 @@ def _run(args: argparse.Namespace) -> int:
         raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
     except subprocess.TimeoutExpired:
         raise RequestRefused("timed-out", f"{args.name} {verb}: timed out after {limit_s:g} s") from None
-    what = "the primary" if args.name == "database" else "the service"
-    meanings = (
-        {0: f"{what} runs here", 3: f"{what} does not run here"} if verb == "status" else {0: "done", 75: "try again later"}
-    )
-    complain(f"{args.name} {verb}: {programs.how(code)}: {meanings.get(code, 'failed')}")
+    complain(f"{args.name} {verb}: {programs.how(code)}: {_meaning(args.name, verb, code)}")
     return code if code >= 0 else 1
+
+
+def _meaning(name: str, verb: str, code: int) -> str:
+    """Return the meaning of exit status `code` for a verb of the hook `name`."""
+    if verb != "status":
+        return {0: "done", 75: "try again later"}.get(code, "failed")
+    what = "the primary" if name == "database" else "the service"
+    return {0: f"{what} runs here", 3: f"{what} does not run here"}.get(code, "failed")
 
 
 def _limit_s(settings: Settings, verb: str) -> float:
@@ -146,17 +152,26 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     if verb in COPYING:
         if not args.dry_run and (master in (None, me) or not status["quorate"]):
             raise RequestRefused("unsafe", f"`database {verb}` would stop a primary: it is only for a slave with quorum")
-        primary = settings.facts()["cloud_ip"] or (master and master.address)
-        return {"primary": primary, "node": me and (me.name or str(me.id))}
+        return _copy_facts(settings, me, master)
     if verb == "promote":
-        members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
-        replicas = [each for each in cluster.nodes if each.id in members and each != me and each.replication is not False]
-        return {"replicas": " ".join(each.address for each in replicas)}
+        return {"replicas": _replicas(cluster.nodes, me, status)}
     if verb == "relocate":
         return _lost(args, status)
     if verb == "moved":
         return {"former": master.id if master and master != me else None, "ring": ring}
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
+
+
+def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
+    """Return the facts for a verb that copies the database: the primary's address and this node's name."""
+    primary = settings.facts()["cloud_ip"] or (master and master.address)
+    return {"primary": primary, "node": me and (me.name or str(me.id))}
+
+
+def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: dict[str, Any]) -> str:
+    """Return the addresses of the other members that replicate the database, separated by spaces."""
+    members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
+    return " ".join(each.address for each in nodes if each.id in members and each != me and each.replication is not False)
 
 
 def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:

@@ -115,19 +115,24 @@ def look(found: Found) -> Iterator[Finding]:
     others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
     ports = table(found.settings, found.document)
     tcp = [port for port in ports if port.protocol == "TCP"]
-    with_tls = others if certificates.LIBVIRT in tls.needed(found.settings) else []
-    handshakes = [started(partial(_handshake, node, migration(found.settings)[0])) for node in with_tls]
-    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)
-    silent = silent_ring(found.document, found.facts)
-    wrong = list[str]()
-    for node in others:
-        links = [text for (number, _), text in silent.items() if number == node.nodeid]
-        wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
-    wrong += [text for each in handshakes if (text := each.result())]
+    wrong = _probe(found.settings, found.document, found.facts, others, tcp)
     yield from (Finding(WARNING, "ports", text) for text in wrong)
     if others and not wrong:  # only knet reports whether the ring's ports answer
         asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
         yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
+
+
+def _probe(settings: Settings, document: Document, facts: Facts, others: Sequence[NodeFacts], tcp: Sequence[Port]) -> list[str]:
+    """Try the TCP ports, the ring's links and the TLS handshake of the other nodes, and return a text for each failure."""
+    with_tls = others if certificates.LIBVIRT in tls.needed(settings) else []
+    handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
+    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)
+    silent = silent_ring(document, facts)
+    wrong = list[str]()
+    for node in others:
+        links = [text for (number, _), text in silent.items() if number == node.nodeid]
+        wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
+    return wrong + [text for each in handshakes if (text := each.result())]
 
 
 def _handshake(node: NodeFacts, port: Port) -> str:

@@ -70,21 +70,9 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "mode", render.word(render.MODE, status["mode"])
     if render.word(render.PHASE, status["phase"]):
         yield "doing", _doing(status)
-    address = status["address"]
-    if address is None:
-        yield "cloud IP", "none is configured"
-    else:
-        place = f"{address['ip']}/{address['prefix']} on {address['device']}"
-        yield "cloud IP", f"{place}, {render.word(render.STATE, address['state'])}"
-        for each in address.get("appeared", ()):  # an older daemon does not send this key
-            yield "cloud IP", render.appeared(each)
-    taken = [name for name in ("service", "relocated") if status["locks"][name]]
-    yield "service", f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
-    yield "config", _config(status)
-    if told := status.get("rolled_back"):  # an older daemon does not send this key
-        yield "rollback", f"version {told['version']} is {render.rolled_back(told)}"
-    for each in status.get("differences", ()):  # an older daemon does not send this key
-        yield "differs", f"{each['setting']} is {each['there']} on node {each['node']} and {each['here']} here"
+    yield from _cloud_ip(status["address"])
+    yield "service", _service(status)
+    yield from _configuration(status)
     if "ledger" in status:  # an older daemon does not send this key
         yield "ledger", _ledger(status["ledger"])
     for debt in status.get("owed", ()):
@@ -93,6 +81,32 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield from _vms(status["vms"])
     if status["bad_messages"]:
         yield "undecodable", f"{status['bad_messages']} messages from other nodes"
+
+
+def _cloud_ip(address: dict[str, Any] | None) -> Iterator[tuple[str, str]]:
+    """Yield the status lines about the cloud IP."""
+    if address is None:
+        yield "cloud IP", "none is configured"
+        return
+    place = f"{address['ip']}/{address['prefix']} on {address['device']}"
+    yield "cloud IP", f"{place}, {render.word(render.STATE, address['state'])}"
+    for each in address.get("appeared", ()):  # an older daemon does not send this key
+        yield "cloud IP", render.appeared(each)
+
+
+def _service(status: dict[str, Any]) -> str:
+    """Return the state of the service and its lock files."""
+    taken = [name for name in ("service", "relocated") if status["locks"][name]]
+    return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
+
+
+def _configuration(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the status lines about corosync.conf, its rollback, and settings that differ between nodes."""
+    yield "config", _config(status)
+    if told := status.get("rolled_back"):  # an older daemon does not send this key
+        yield "rollback", f"version {told['version']} is {render.rolled_back(told)}"
+    for each in status.get("differences", ()):  # an older daemon does not send this key
+        yield "differs", f"{each['setting']} is {each['there']} on node {each['node']} and {each['here']} here"
 
 
 def _version(status: dict[str, Any]) -> str:

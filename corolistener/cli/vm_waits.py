@@ -119,6 +119,10 @@ class Draining:
             off = len(answer["vms"])
             rest = f"; {vm_words.count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
             return Seen(f"{self.name} is in maintenance, and nothing runs there{rest}", 0)
+        return self._progress(daemon, left)
+
+    def _progress(self, daemon: Client, left: list[dict[str, Any]]) -> Seen:
+        """Report the moves and obstacles of the remaining VMs. Give up if no VM can move in SURE consecutive polls."""
         line = f"{len(left)} of {vm_words.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_words.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         failed = self._failures(left)

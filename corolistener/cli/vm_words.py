@@ -77,6 +77,12 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
     if vm["to"] is not None:
         to = called(names, vm["to"])
         yield f"migrates to {to}" if vm["live"] else f"is stopped here, to be started on {to}"
+    yield from _node_problems(vm, names)
+    yield from _relocation_problems(vm)
+
+
+def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
+    """Yield the VM's problems on single nodes: failures to run or to migrate, and surplus instances."""
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
         yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
@@ -88,6 +94,10 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
         if copy["node"] not in (vm["node"], vm["to"]):
             by = "started by hand" if copy["stray"] else "left over"
             yield f"{copy['state']} on {called(names, copy['node'])} as well, {by}"
+
+
+def _relocation_problems(vm: Frame) -> Iterator[str]:
+    """Yield the reasons why the VM cannot start on another node with its current definition."""
     if unkept := vm.get("unkept"):  # an older daemon does not send this key
         elsewhere = "elsewhere it would start from an older definition" if vm["definition"] else "not relocatable"
         yield f"{elsewhere}: its definition cannot be kept: {unkept}"

@@ -100,6 +100,11 @@ def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any
         return
     was = vm_words.called(names, placed.get("was") or moves.get("node"))
     yield f"{begin}, because {render.word(CAUSES, choice.get('cause', 'ordered')).format(was)}"
+    yield from _why_chosen(choice, to)
+
+
+def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
+    """Yield the rule by which the node called `to` won, and the nodes that were excluded."""
     if "rule" in choice:
         sizes = f"it needs {vm_words.memory(int(choice['memory_mib']))}, {vm_words.memory(int(choice['left_mib']))} remained"
         yield f"  {to} won: {rule(choice['rule'], choice['joined'])}; {sizes}"

@@ -104,11 +104,16 @@ def _link(document: Document, number: int, link: Link, transport: str) -> Iterat
     kind = link.get("knet_transport")
     if kind is not None and kind.value not in ("udp", "sctp"):
         yield error(kind.line, "knet-transport", "knet_transport must be one of udp, sctp")
-    group = link.get("mcastaddr")
+    if (group := link.get("mcastaddr")) is not None:
+        yield from _group_address(document, group)
+
+
+def _group_address(document: Document, group: Entry) -> Iterator[Problem]:
+    """Report an mcastaddr that is not an IP address of the required family."""
     needed, reason = needed_family(document)
-    if group is not None and _address(group.value) is None:
+    if _address(group.value) is None:
         yield error(group.line, "mcastaddr", f"{group.value!r} is not an IP address")
-    elif group is not None and needed and family(group.value) != needed:
+    elif needed and family(group.value) != needed:
         yield error(group.line, "mcastaddr", f"an {family(group.value)} address, but {reason}: write an {needed} address")
 
 

@@ -63,8 +63,7 @@ class LastWords:
                 return
             self._warnings.append(record)
         else:
-            left = code == "stopped" and ("kept", "False") in record.fields and (danger is None or danger.code == DANGERS[0])
-            if left or code == NoteCode.LEASE_GAINED.value:
+            if _ends_danger(record, danger):
                 self.safe()
             return
         if (danger := self._danger) is not None:
@@ -80,3 +79,10 @@ class LastWords:
         why, *lines = (line_of(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))
         at = datetime.fromtimestamp(danger.moment.wall, UTC).isoformat(timespec="seconds")
         self._file.put({"boot": self._boot, "at": at, "why": why, "warnings": "\n".join(lines), "incident": self._incident})
+
+
+def _ends_danger(record: Record, danger: Record | None) -> bool:
+    """Whether the log entry shows that no reset is expected: the node has left in an orderly way, or has gained a lease."""
+    if record.code == "stopped":
+        return ("kept", "False") in record.fields and (danger is None or danger.code == DANGERS[0])
+    return record.code == NoteCode.LEASE_GAINED.value

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import KillNode
@@ -32,7 +33,7 @@ from corolistener.errors import CorolistenerError, EffectError
 from corolistener.ids import NodeId
 
 GROUP = "corolistener"
-BACKOFF_FIRST_S, BACKOFF_MOST_S = 0.1, 5.0
+RECONNECT = Backoff(first_ms=100, most_ms=5000)
 ASK_S = 1.0
 AGAIN_S = 0.01
 RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
@@ -169,7 +170,7 @@ class Membership:
 
     async def keep_connected(self) -> None:
         """Stay connected to corosync until retire(), then only report the group's members. Runs until cancelled."""
-        pause, told = BACKOFF_FIRST_S, ""
+        failures, told = 0, ""
         while not self._retired:
             try:
                 handles = await asyncio.to_thread(_Handles, self._failing())
@@ -177,10 +178,10 @@ class Membership:
                 if str(error) != told:
                     told = str(error)
                     self._log.say("corosync-unreachable", why=told)
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, BACKOFF_MOST_S)
+                failures += 1
+                await asyncio.sleep(RECONNECT.pause_ms(failures) / 1000)
                 continue
-            pause, told = BACKOFF_FIRST_S, ""
+            failures, told = 0, ""
             if self._retired:  # retire() was called during the connect
                 await asyncio.to_thread(handles.close)
                 break

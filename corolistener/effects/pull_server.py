@@ -222,11 +222,7 @@ class PullServer:
             raise Refused("rotation", f"the cluster is getting a new key: let {AGAIN} finish, then create a new token")
         if (rotation := wire.rotation_in(question, secret, greeting)) is not None:
             await _changed(self._rotate(rotation, token), limit)
-        newcomer = wire.newcomer_in(question)
-        if token is not None and newcomer is not None and self.admit is not None:
-            await _changed(self.admit(newcomer, token.adds), limit)
-        if question.leaver and self.dismiss is not None:
-            await _changed(self.dismiss(NodeId(question.leaver), token is not None), limit)
+        await self._change_nodes(question, token, limit)
         file = await detached(self._file)
         if question.cluster and question.cluster != file.cluster:
             raise Refused("other-cluster", "this node belongs to another cluster")
@@ -238,6 +234,14 @@ class PullServer:
         settings = partial(_or_nothing, self._settings) if question.settings else bytes
         events = partial(_or_nothing, partial(self._events, question.events)) if question.events else bytes
         return await detached(lambda: wire.answer(secret, greeting, question, file, keys, settings(), events()))
+
+    async def _change_nodes(self, question: wire.Question, token: Token | None, limit: asyncio.Timeout) -> None:
+        """Add a joining node or remove a leaving node, if the request asks for that."""
+        newcomer = wire.newcomer_in(question)
+        if token is not None and newcomer is not None and self.admit is not None:
+            await _changed(self.admit(newcomer, token.adds), limit)
+        if question.leaver and self.dismiss is not None:
+            await _changed(self.dismiss(NodeId(question.leaver), token is not None), limit)
 
     def _authorized(self, greeting: wire.Greeting, question: wire.Question) -> tuple[bytes, Token | None]:
         """Authenticate the question. Returns the matching secret, and the token if a token was used. Raises Refused."""

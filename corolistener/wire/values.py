@@ -64,7 +64,7 @@ def pack(value: Any) -> Any:
 def unpack(data: Any) -> Any:
     """Decode a value from the output of `pack`. Raises ValueError for any other input."""
     if isinstance(data, list):
-        return tuple(unpack(each) for each in data)
+        return tuple(map(unpack, data))
     if not isinstance(data, dict):
         return data
     name = data.get("!")
@@ -72,11 +72,11 @@ def unpack(data: Any) -> Any:
         case "bytes":
             return base64.b64decode(data["v"])
         case "list":
-            return [unpack(each) for each in data["v"]]
+            return list(map(unpack, data["v"]))
         case "set":
-            return {unpack(each) for each in data["v"]}
+            return set(map(unpack, data["v"]))
         case "frozenset":
-            return frozenset(unpack(each) for each in data["v"])
+            return frozenset(map(unpack, data["v"]))
         case "dict":
             return {unpack(key): unpack(each) for key, each in data["v"]}
         case _:

@@ -89,6 +89,11 @@ def misplaced(there: Addresses, cloud: Address) -> bool:
     here = [each for each in there if each.index == cloud.index and len(each.raw) == IPV4_BYTES]
     if here[0] in ours and len(here) > len(ours):
         return True
+    return _wrong_prefix(there, cloud, ours)
+
+
+def _wrong_prefix(there: Addresses, cloud: Address, ours: Addresses) -> bool:
+    """Whether the prefix length of the cloud IP may cause harm. `ours` contains the cloud IP's entries on the device."""
     if all(each.prefix == ALONE for each in ours):
         return prefix(there, cloud) != ALONE
     routed = [each for each, traits in ours.items() if not traits.flags & SECONDARY and each.prefix != ALONE]

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import libvirt
 
+from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import ResumeVm, StartVm, SuspendVm
@@ -23,7 +24,6 @@ from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
     InstanceChanged,
-    Listed,
     ObservedInstance,
     Outcome,
     Result,
@@ -36,12 +36,13 @@ from corolistener.effects.vm.inflight import Flights, VmAction, name_of
 from corolistener.effects.vm.inspection import Rules, Sight, find_pools, look, read, survey
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
+from corolistener.effects.vm.sights import listing, same_instance
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
 T = TypeVar("T")
-AGAIN_S, AGAIN_MOST_S = 0.1, 3.0
+RECONNECT = Backoff(first_ms=100, most_ms=3000)
 LOOKS_MOST = 4
 LOOK_S, LIST_S = 15.0, 60.0
 """Timeouts for reading one VM and all VMs. libvirt answers from memory, so a timeout means a hang, even if keepalives work."""
@@ -132,7 +133,7 @@ class Hypervisor:
 
     async def _keep(self) -> None:
         """Keep a connection to libvirt: connect, report all VMs, and reconnect whenever the connection is lost."""
-        pause = AGAIN_S
+        failures = 1  # having no connection yet counts like a lost connection
         while True:
             self._life += 1
             self._lost.clear()
@@ -144,9 +145,9 @@ class Hypervisor:
                     self._away(words(error))
             except TimeoutError:
                 self._away("it does not answer")
-            pause = AGAIN_S if self._listed else min(2 * pause, AGAIN_MOST_S)
+            failures = 1 if self._listed else failures + 1
             self._drop(lines)
-            await asyncio.sleep(pause)
+            await asyncio.sleep(RECONNECT.pause_ms(failures) / 1000)
 
     async def _until_lost(self, work: Coroutine[Any, Any, T]) -> T:
         """Wait for `work` and return its result. Raises Fault if the connection is lost first."""
@@ -291,14 +292,7 @@ class Hypervisor:
             self._define(sights[observed.vm.name])
         self._listed = True
         self._named = {name: (sight.uuid, sight.saved) for name, sight in sights.items() if sight.text}
-        named = sorted(self._named.items())
-        self._observe(
-            Listed(
-                tuple(self._careful(each) for each in instances),
-                tuple((name, uuid) for name, (uuid, _) in named),
-                tuple((name, saved) for name, (_, saved) in named if saved),
-            )
-        )
+        self._observe(listing((self._careful(each) for each in instances), self._named))
         self._ended_unheard(before)
         for name in lost:
             self._observe(InstanceChanged(name, None, by_user=False))
@@ -370,8 +364,7 @@ class Hypervisor:
         was = self._sights.get(name)
         # If this read still shows the same instance, the read may be older than a recorded stop event. Keep that event for the
         # next read.
-        there = sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
-        by_user = None if there else self._ends.take(name)
+        by_user = None if same_instance(sight, was) else self._ends.take(name)
         self._notice(name, sight, was)
         if sight is None:
             self._sights.pop(name, None)

@@ -202,12 +202,8 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     disks = tuple(dict.fromkeys((*written.disks, *live.disks)))
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
     local = next((str(disk) for disk, storage in lies.items() if storage is None), "") or written.bound or live.bound
-    places = [(what, Disk(what, "file", path)) for what, path in (*written.state, *live.state)]
-    state = {what: storage_of(disk, rules.settings.shared_storage, rules.pools) for what, disk in places}
+    state = _state_storages(written, live, rules)
     needs = (*written.needs, *(f"{OWN} {what}" for what, storage in state.items() if storage is None))
-    nodes = policy.nodes or None
-    if local:
-        nodes = frozenset({rules.me}) & (nodes if nodes is not None else frozenset({rules.me}))
     vm = Vm(
         name=name,
         memory_kib=live.memory_kib,
@@ -217,7 +213,7 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         storages=frozenset(storage for storage in (*lies.values(), *state.values()) if storage is not None),
         together=policy.together or frozenset(),
         apart=policy.apart or frozenset(),
-        nodes=nodes,
+        nodes=_allowed_nodes(policy, local, rules.me),
         definition=definition,
         uuid=written.uuid,
         later=stored(needs, live.cpu),
@@ -225,6 +221,20 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     why = _unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
     return (replace(vm, definition="", later=()) if why else vm), why
+
+
+def _state_storages(written: Content, live: Content, rules: Rules) -> dict[str, str | None]:
+    """Return the shared storage of each of the VM's state files, or None for a file that exists only on this node."""
+    places = [(what, Disk(what, "file", path)) for what, path in (*written.state, *live.state)]
+    return {what: storage_of(disk, rules.settings.shared_storage, rules.pools) for what, disk in places}
+
+
+def _allowed_nodes(policy: Policy, local: str, me: NodeId) -> frozenset[NodeId] | None:
+    """Return the nodes that may run the VM (None: all). `local` names a disk or device that binds the VM to this node."""
+    if not local:
+        return policy.nodes or None
+    here = frozenset({me})
+    return here & policy.nodes if policy.nodes else here
 
 
 def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:

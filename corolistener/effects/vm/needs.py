@@ -31,24 +31,39 @@ def needs_of(top: Element) -> Iterator[str]:
     machine = top.find("os/type")
     if machine is not None and machine.get("machine"):
         yield f"machine {machine.get('machine')}"
+    yield from _files(top)
+    yield from _hugepages(top)
+    yield from _networks(top)
+    yield from (f"secret {each.get('uuid')}" for each in top.iterfind("devices/disk//secret[@uuid]"))
+    yield from (f"directory {os.path.dirname(each.get('file', ''))}" for each in top.iterfind("devices/*/log[@file]"))
+    for tag in ENDS:
+        for end in top.iterfind(f"devices/{tag}"):
+            yield from _end(end)
+
+
+def _files(top: Element) -> Iterator[str]:
+    """Yield the files that the definition names by absolute path."""
     paths = [each.text or "" for tag in FILES for each in top.iterfind(tag)]
     paths += [each.get(key, "") for tag, key in FILE_ATTRIBUTES for each in top.iterfind(tag)]
     yield from (f"file {path.strip()}" for path in paths if path.strip().startswith("/"))
+
+
+def _hugepages(top: Element) -> Iterator[str]:
+    """Yield the sizes of the huge pages that back the VM's memory."""
     for page in top.iterfind("memoryBacking/hugepages"):
         sizes = [_kib(each) for each in page.iterfind("page")]
         yield from (f"hugepages {size} KiB" for size in sizes if size)
         yield from () if sizes else ("hugepages of any size",)
+
+
+def _networks(top: Element) -> Iterator[str]:
+    """Yield the bridges, networks, devices and filters of the VM's network interfaces."""
     for interface in top.iterfind("devices/interface"):
         source = interface.find("source")
         for kind, key, word in (("bridge", "bridge", "bridge"), ("network", "network", "network"), ("direct", "dev", "device")):
             if source is not None and interface.get("type") == kind and source.get(key):
                 yield f"{word} {source.get(key)}"
     yield from (f"filter {each.get('filter')}" for each in top.iterfind("devices/interface/filterref[@filter]"))
-    yield from (f"secret {each.get('uuid')}" for each in top.iterfind("devices/disk//secret[@uuid]"))
-    yield from (f"directory {os.path.dirname(each.get('file', ''))}" for each in top.iterfind("devices/*/log[@file]"))
-    for tag in ENDS:
-        for end in top.iterfind(f"devices/{tag}"):
-            yield from _end(end)
 
 
 def cpu_of(top: Element) -> str:

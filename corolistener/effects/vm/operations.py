@@ -248,9 +248,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             _abort(domain)
         for _ in range(SETTLES):
             state, reason = domain.state()
-            if state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED):
-                return DONE
-            if state == libvirt.VIR_DOMAIN_PAUSED and (reason not in GOING or (starting and _starts(reason))):
+            if _stays_still(state, reason, starting):
                 return DONE
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
                 if _incoming(domain, reason):
@@ -270,6 +268,13 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             domain.suspend()
             _unlabel(domain, "user")
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
+
+
+def _stays_still(state: int, reason: int, starting: bool) -> bool:
+    """Whether a VM in this libvirt state executes nothing and cannot resume by itself. `starting`: our start is in flight."""
+    if state == libvirt.VIR_DOMAIN_PAUSED:
+        return reason not in GOING or (starting and _starts(reason))
+    return state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED)
 
 
 def _unlabel(domain: Domain, by: str) -> None:

@@ -25,10 +25,6 @@ def status_frame(
     - `silent`: True if libvirt does not call corolistener's hook, or None if that is not known yet.
     """
     duties = dict(status.duties)
-    own = next((n for n in status.nodes if n.id == status.me), None)
-    role = "none"
-    if status.quorate and status.master is not None:
-        role = "master" if status.master == status.me else "slave"
     return {
         "version": corolistener.__version__,
         "protocol": PROTOCOL,
@@ -36,8 +32,8 @@ def status_frame(
         "held_back_by": list(status.held_back_by),
         "uptime_ms": uptime_ms,
         "cluster": status.cluster,
-        "node": {"id": status.me, "name": own.name if own else "", "address": own.address if own else ""},
-        "role": role,
+        "node": _own_frame(status),
+        "role": _role(status),
         "mode": status.mode,
         "phase": status.phase,
         "acting": status.acting,
@@ -68,6 +64,19 @@ def status_frame(
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
     }
+
+
+def _own_frame(status: Status) -> Frame:
+    """Return this node's id, name and address. Name and address are empty if the node is not listed."""
+    own = next((n for n in status.nodes if n.id == status.me), None)
+    return {"id": status.me, "name": own.name if own else "", "address": own.address if own else ""}
+
+
+def _role(status: Status) -> str:
+    """Return this node's role, which is "none" without quorum or without a master."""
+    if not status.quorate or status.master is None:
+        return "none"
+    return "master" if status.master == status.me else "slave"
 
 
 def _address_frame(cloud: CloudAddress, status: Status) -> Frame:

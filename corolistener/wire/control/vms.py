@@ -19,19 +19,10 @@ KIB = 1024
 
 def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]) -> Frame:
     """Return the answer to `vms`. Raises RequestRefused."""
-    names, after = args.get("names"), args.get("after", "")
-    if names is not None and not (isinstance(names, list) and all(isinstance(each, str) for each in names)):
-        raise RequestRefused("bad-request", f"names: expected a list of names, found {shown(names)}")
-    if not isinstance(after, str):
-        raise RequestRefused("bad-request", f"after: expected a name, found {shown(after)}")
-    most = args.get("most", MOST)
-    if type(most) is not int or not 0 <= most <= MOST:
-        raise RequestRefused("bad-request", f"most: expected 0 to {MOST}, found {shown(most)}")
-    node = node_in(args, "node") if args.get("node") is not None else None
-    picked = frozenset(map(VmName, names)) if names is not None else None
-    vms, more = core.vms(Selection(picked, node, VmName(after), most))
-    first = names is None and not after
-    states, owed = core.vm_counts() if most == 0 else ({}, {})
+    selection = _selection_in(args)
+    vms, more = core.vms(selection)
+    first = selection.names is None and not selection.after
+    states, owed = core.vm_counts() if selection.most == 0 else ({}, {})
     called = {entry.id: entry.name for entry in core.files().nodes}
     explained = yes_in(args, "explain", False) and len(vms) == 1
     return {
@@ -43,6 +34,21 @@ def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]
         "nodes": [_carrier(each) for each in core.carriers()] if first else [],
         "unmanaged": _let_go(core, unmanaged) if first else [],
     }
+
+
+def _selection_in(args: Frame) -> Selection:
+    """Return the selection of VMs in the arguments of a `vms` request. Raises RequestRefused."""
+    names, after = args.get("names"), args.get("after", "")
+    if names is not None and not (isinstance(names, list) and all(isinstance(each, str) for each in names)):
+        raise RequestRefused("bad-request", f"names: expected a list of names, found {shown(names)}")
+    if not isinstance(after, str):
+        raise RequestRefused("bad-request", f"after: expected a name, found {shown(after)}")
+    most = args.get("most", MOST)
+    if type(most) is not int or not 0 <= most <= MOST:
+        raise RequestRefused("bad-request", f"most: expected 0 to {MOST}, found {shown(most)}")
+    node = node_in(args, "node") if args.get("node") is not None else None
+    picked = frozenset(map(VmName, names)) if names is not None else None
+    return Selection(picked, node, VmName(after), most)
 
 
 def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:

@@ -1,0 +1,22 @@
+"""Lists and compares the states of VMs that were read from libvirt. Nothing here calls libvirt."""
+
+from collections.abc import Iterable, Mapping
+
+from corolistener.core.protocol.events import Listed, ObservedInstance
+from corolistener.effects.vm.inspection import Sight
+from corolistener.ids import VmName
+
+
+def listing(instances: Iterable[ObservedInstance], definitions: Mapping[VmName, tuple[str, int]]) -> Listed:
+    """Return the event that lists all VMs. `definitions` maps each defined VM to (UUID, generation of its saved memory)."""
+    named = sorted(definitions.items())
+    return Listed(
+        tuple(instances),
+        tuple((name, uuid) for name, (uuid, _) in named),
+        tuple((name, saved) for name, (_, saved) in named if saved),
+    )
+
+
+def same_instance(sight: Sight | None, was: Sight | None) -> bool:
+    """Whether `sight` shows an instance, and the previous read `was`, if there is one, shows the same instance."""
+    return sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
