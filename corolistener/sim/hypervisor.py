@@ -11,82 +11,38 @@ from functools import partial
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
-from corolistener.core.protocol.events import (
-    DefinitionSeen,
-    Event,
-    HypervisorLost,
-    InstanceChanged,
-    Listed,
-    ObservedInstance,
-    Outcome,
-    Result,
-)
+from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import vm_times as times
-from corolistener.sim.executions import NEWS_MS, Executions
+from corolistener.sim.executions import Executions
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.identity import barred
-from corolistener.sim.instances import Instance, defined, image_of
+from corolistener.sim.instances import Instance, image_of
+from corolistener.sim.vm_events import EventSource, Tell
 from corolistener.sim.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of, name_of
 
-Tell = Callable[[Event], None]
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if it is down or unreachable. Passing True skips both checks."""
 
 
-class Hypervisor:
+class Hypervisor(EventSource):
     """The hypervisor of one machine. `faults` is the set of active faults, shared with the machine. For example, `vm-start`
     makes VM starts hang, and `vm-start-fails` makes them fail."""
 
     def __init__(
         self, node: NodeId, heap: Heap, chance: Chance, executions: Executions, faults: set[str], reach: Reach
     ) -> None:
-        self.node, self.heap, self.chance, self.executions, self.faults = node, heap, chance, executions, faults
+        super().__init__(heap, chance)
+        self.node, self.executions, self.faults = node, executions, faults
         self.reach = reach
         self.locked: Callable[[Vm], bool] = lambda vm: False
-        self.instances: dict[VmName, Instance] = {}
         self.storages: set[str] = set()  # the storages that this machine can access
-        self.hidden: set[VmName] = set()  # the VMs that this node's settings exclude from adoption
-        self.defined: dict[VmName, str] = {}
-        self.jobs: dict[VmName, deque[Job]] = {}
-        self.answers = True  # False while libvirtd is down; the VMs keep running
         self.frozen = False
-        self.life = self.life_at = 0
-        self.listener: Tell | None = None
-        self.news_due = 0
-        self.able_at = 0  # when the hypervisor last became usable, after a connect or a fault
-        self.turns: dict[VmName, int] = {}
-        self.unheard: dict[VmName, bool] = {}
-        """VMs that terminated after a daemon connected but before it received the first instance list. Their events are
-        delivered after that list. The value is True if the user stopped the VM."""
         self.full = False
         """True if the storage is full, so that an I/O error pauses every running VM at once."""
         self.stumbles: list[tuple[int, VmName]] = []
         """The I/O errors that followed a resume: (time, VM)."""
-
-    # Event delivery to the daemon
-
-    def connect(self, listener: Tell) -> None:
-        """Connect a daemon: after a short delay it receives the full list of instances, and then an event for every change."""
-        self.listener = None
-        life = self.life = self.life + 1
-        self.life_at = self.heap.now
-        self.unheard.clear()
-
-        def connected() -> None:
-            if self.life == life and self.answers:
-                self.listener, self.able_at = listener, self.heap.now
-                for _, instance in sorted(self.instances.items()):
-                    if self.observed(instance).vm.definition:
-                        listener(defined(instance.vm))
-                told = tuple(self.observed(instance) for _, instance in sorted(self.instances.items()))
-                listener(Listed(told, tuple(sorted(self.defined.items()))))
-                for name, by_user in sorted(self.unheard.items()):
-                    if name not in self.instances:
-                        self._ended(name, by_user)
-
-        self.heap.after(self.chance.vary(*times.CONNECT_MS), connected)
 
     def disconnect(self) -> None:
         """Disconnect the daemon. Running jobs can still finish; queued and hanging jobs are dropped."""
@@ -99,69 +55,6 @@ class Hypervisor:
             kept = [job for job in jobs if job.begun and kind_of(job.action) not in self.faults]
             self._give_up(job for job in jobs if job not in kept)
             self.jobs[name] = deque(kept)
-
-    def _tell(self, say: Callable[[], Event | None]) -> None:
-        """Send an event to the daemon, delayed and in order. `say` builds the event on delivery, or returns None to drop it."""
-        life, listener = self.life, self.listener
-        if listener is None:
-            return
-        self.news_due = max(self.news_due, self.heap.now + self.chance.vary(*NEWS_MS))
-
-        def tell() -> None:
-            if self.life == life and self.listener is listener and (event := say()) is not None:
-                listener(event)
-
-        self.heap.at(self.news_due, tell)
-
-    def changed(self, name: VmName, by_user: bool = False) -> None:
-        instance = self.instances.get(name)
-        if instance is None:
-            self._ended(name, by_user)
-            return
-        told = self.observed(instance)
-        if told.vm.definition:
-            text = defined(instance.vm)
-            self._tell(lambda: text)
-        changed, turn = InstanceChanged(name, told), self.turns.get(name, 0)
-        self._tell(lambda: changed if self.turns.get(name, 0) == turn else None)
-
-    def _ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
-        """Report that an instance has terminated. Sometimes the first event lacks the cause, and a later event supplies it."""
-        if self.listener is None:
-            self.unheard[name] = by_user
-            return
-        turn = self.turns.get(name, 0)
-
-        def cause() -> Event | None:
-            current = self.turns.get(name, 0) == turn and name not in self.instances
-            return InstanceChanged(name, None, by_user) if current else None
-
-        if late_ms is not None or self.chance.happens(times.LATE_SHARE):
-            self._tell(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
-            self.heap.after(late_ms or self.chance.vary(*times.CAUSE_MS), lambda: self._tell(cause))
-        else:
-            self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
-
-    def _stopped(self, name: VmName) -> None:
-        """Report that the daemon destroyed an instance. If the next instance is already being started, the event may wrongly
-        name the user as the cause."""
-
-        def said() -> Event:
-            anew = any(isinstance(job.action, StartVm) and job.begun for job in self.jobs.get(name, ()))
-            return InstanceChanged(name, None, by_user=anew and self.chance.happens(0.5))
-
-        self.turns[name] = self.turns.get(name, 0) + 1  # events about the destroyed instance are stale
-        self._tell(said)
-
-    def observed(self, instance: Instance) -> ObservedInstance:
-        """Return the instance as the daemon sees it: unmanaged if this node's settings exclude the VM from adoption."""
-        return instance.observed(instance.vm.name in self.hidden)
-
-    def define(self, name: VmName, uuid: str) -> None:
-        """Define a VM, or undefine it if `uuid` is empty."""
-        if self.defined.get(name, "") != uuid:
-            self.defined.update({name: uuid}) if uuid else self.defined.pop(name)
-            self._tell(lambda: DefinitionSeen(name, uuid))
 
     # Requests
 
@@ -253,6 +146,10 @@ class Hypervisor:
         if instance is not None and not instance.vm.is_same(uuid):
             gone = isinstance(action, SuspendVm | StopVm)
             return Outcome(Result.DONE) if gone else Outcome(Result.FAILED, "another VM of this name is here")
+        return self._apply(action, name, instance)
+
+    def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
+        """Apply the action to the VM's own instance, if there is one, and report the change."""
         match action:
             case StartVm() | ResumeVm():
                 if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
@@ -260,12 +157,7 @@ class Hypervisor:
             case SuspendVm():
                 self._suspend(name, instance)
             case StopVm():
-                if instance is not None:
-                    self._halt(instance)
-                    del self.instances[name]
-                if isinstance(action, StopVm) and action.reason is Reason.MOVED and uuid == self.defined.get(name):
-                    self.define(name, "")
-                self._stopped(name)
+                self._destroy(action, instance)
                 return Outcome(Result.DONE)
             case MarkVm(generation=generation) if instance is not None:
                 if "vm-mark-lost" not in self.faults:
@@ -314,6 +206,15 @@ class Hypervisor:
         elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
             instance.labelled = instance.labelled and not instance.running
             self._halt(instance, Pause.CALL)
+
+    def _destroy(self, action: StopVm, instance: Instance | None) -> None:
+        """Destroy the instance, and undefine the VM if it has moved to another node."""
+        if instance is not None:
+            self._halt(instance)
+            del self.instances[action.name]
+        if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
+            self.define(action.name, "")
+        self._stopped(action.name)
 
     def _guest_ends(self, name: VmName, instance: Instance) -> None:
         """Complete a guest's shutdown by removing its instance. Do nothing if the instance is no longer running."""

@@ -123,20 +123,11 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     """Generate a run from a seed, with at most `vms` VMs. `nodes` is the minimum and maximum node count, within 2 to 9."""
     dice = Random(seed)
     count = dice.randint(*nodes)
-    options = Options(
-        timing=_timing(dice),
-        on_takeover=dice.choice((OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.KEEP)),
-        database=dice.random() < 0.3,
-        two_node=count == 2 and dice.random() < 0.5,
-    )
+    options = _options(dice, count)
     priorities = tuple(dice.choice((None, 10, 20, 30, 40, 50)) for _ in range(count))
     replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
     names = [NodeId(number) for number in range(1, count + 1)]
-    boots, now = [], 0
-    for node in dice.sample(names, count):
-        boots.append((now, node))
-        now += dice.choice((0, 0, 10, 700, 5000))
-    now += dice.choice((50, 500, 4000, 12_000))
+    boots, now = _boots(dice, names)
     now_first, faults = now, {**FAULTS, **VM_FAULTS, **MORE_FAULTS} if vms else FAULTS
     weights = _weights(dice, faults)
     quorum_first, ends = dice.random() < 0.3, now + faults_ms
@@ -150,12 +141,10 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         entries += episodes(dice, names, now, ends, drawn.excluded)
         options.vms = read_options(words)
         options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
-        weights = tuple((name, weight * (name not in drawn.excluded)) for name, weight in weights)
-        weights = weights if any(weight for _, weight in weights) else (("cut", 1),)
+        weights = _without(weights, drawn.excluded)
     while now < ends:
         entry = _entry(dice, now, weights, names, conditions)
-        longer = vms and entry.lasts is not None and dice.random() < LONGER
-        entries.append(replace(entry, lasts=(entry.lasts or 0) * 5) if longer else entry)
+        entries.append(_sometimes_longer(dice, entry) if vms else entry)
         now += dice.choice(PAUSES_MS) * pace
     if not options.two_node:
         options.quorum, more = draw_votes(seed, names, now_first, ends)
@@ -169,16 +158,53 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         if dice.random() < IDENTITIES:
             entries += _identities(dice, names, ends - faults_ms, ends, drawn.excluded)
     entries += [Entry(*each) for each in other_processes(seed, names, now_first, ends, "suspend" in " ".join(words))]
+    plan = Plan(
+        seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
+    )
+    return _with_list_changes(plan, names, now_first)
+
+
+def _options(dice: Random, count: int) -> Options:
+    """Generate the basic options of a cluster with `count` nodes."""
+    return Options(
+        timing=_timing(dice),
+        on_takeover=dice.choice((OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.KEEP)),
+        database=dice.random() < 0.3,
+        two_node=count == 2 and dice.random() < 0.5,
+    )
+
+
+def _boots(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
+    """Return when each node is powered on, and the time at which faults may begin."""
+    boots, now = [], 0
+    for node in dice.sample(nodes, len(nodes)):
+        boots.append((now, node))
+        now += dice.choice((0, 0, 10, 700, 5000))
+    return boots, now + dice.choice((50, 500, 4000, 12_000))
+
+
+def _without(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
+    """Set the weights of the excluded faults to 0. If no fault remains, use only `cut`."""
+    left = tuple((name, weight * (name not in excluded)) for name, weight in weights)
+    return left if any(weight for _, weight in left) else (("cut", 1),)
+
+
+def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
+    """Make the fault last five times as long, with the probability LONGER."""
+    return replace(entry, lasts=entry.lasts * 5) if entry.lasts is not None and dice.random() < LONGER else entry
+
+
+def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
+    """Add changes of the nodelist, and drop the parts of the plan that could cost the ledger its majority (see GOES_BACK)."""
+    options, entries, absent = plan.options, list(plan.entries), plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
-    later, comings = draw_lists(seed, names, now_first, ends) if plain else ((), [])
+    later, comings = draw_lists(plan.seed, nodes, now, plan.ends) if plain else ((), [])
     young = bool(comings) or any(each.fault == "daemon-installed" for each in entries)
     if young or options.quorum.votes:
         entries = [each for each in entries if each.fault != GOES_BACK] + [Entry(*each) for each in comings]
     if young or any(each.fault == GOES_BACK for each in entries):
         absent = ()
-    return Plan(
-        seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent, later
-    )
+    return replace(plan, entries=tuple(entries), absent=absent, later=later)
 
 
 def _installation(

@@ -156,7 +156,7 @@ class VmChecker:
     def _only_under_a_lease(self) -> None:
         """Check that a VM runs for at most grace_ms after its node's lease has expired. If the VM cannot be suspended, the
         watchdog must reset the node."""
-        now, timing = self.world.heap.now, self.world.options.timing
+        now = self.world.heap.now
         for node, daemon in self.world.daemons.items():
             ends = daemon.pump.core.state.lease.ends
             if ends is not None:
@@ -172,15 +172,20 @@ class VmChecker:
                 if self.unheard_of(each) or identity_checkers.strange(self.estate, node, each.vm):
                     self.nobodys[node, each.vm] = now
                     continue
-                watchdog = self.estate.nodes[node].watchdog
-                begun = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at)
-                over = begun + timing.grace_ms + timing.margin_ms + SLACK_MS
-                true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
-                if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
-                    self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not bite")
-                able = max(self._able_since(each), self.unleased.get(node, 0), self.nobodys.get((node, each.vm), 0))
-                if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
-                    self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
+                self._stops_in_time(each)
+
+    def _stops_in_time(self, each: Interval) -> None:
+        """Check the deadlines of the watchdog and of the daemon for a managed VM that runs without a lease."""
+        node, now, timing = each.node, self.world.heap.now, self.world.options.timing
+        watchdog = self.estate.nodes[node].watchdog
+        begun = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at)
+        over = begun + timing.grace_ms + timing.margin_ms + SLACK_MS
+        true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
+        if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
+            self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not bite")
+        able = max(self._able_since(each), self.unleased.get(node, 0), self.nobodys.get((node, each.vm), 0))
+        if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
+            self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 
     def unheard_of(self, each: Interval) -> bool:
         """Return whether this VM may run without a lease, because no node would start it elsewhere (safety.md, rule 13).
@@ -330,19 +335,24 @@ class VmChecker:
         if before.on and not row.on and row.vm.uuid not in users.ended:
             self.found(users.contradicts(name, before.holders, self.world.heap.now))
         for node in set(before.holders) - set(row.holders):
-            runs = self.estate.executions.now.get(image_of(before.vm), {}).get(node)
-            proof = after.proven(node)
-            machine = self.world.machines[node]
-            same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
-            if runs is not None and not runs.rogue and not self.estate.executions.overtaken(runs, self.world.heap.now):
-                self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
-            daemon = self.world.daemons.get(node)
-            leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))
-            leaving = daemon is not None and daemon.pump.core.state.mode in (Mode.LEAVING, Mode.LEFT)
-            if same and leased and not leaving:
-                self.found(f"{name} is moved from node {node}, which has a lease, by proof {proof}")
+            self._may_leave(before, row, node, after)
         for node in sorted(set(row.holders) - set(before.holders)):
             self._fits(s, row, node, after)
+
+    def _may_leave(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
+        """Check that a VM is not taken from a node that runs it, or by a proof about a node that still has a lease."""
+        name = row.vm.name
+        runs = self.estate.executions.now.get(image_of(before.vm), {}).get(node)
+        proof = after.proven(node)
+        machine = self.world.machines[node]
+        same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
+        if runs is not None and not runs.rogue and not self.estate.executions.overtaken(runs, self.world.heap.now):
+            self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
+        daemon = self.world.daemons.get(node)
+        leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))
+        leaving = daemon is not None and daemon.pump.core.state.mode in (Mode.LEAVING, Mode.LEFT)
+        if same and leased and not leaving:
+            self.found(f"{name} is moved from node {node}, which has a lease, by proof {proof}")
 
     def _fits(self, s: State, row: Placed, node: NodeId, after: Ledger) -> None:
         options = self.estate.options

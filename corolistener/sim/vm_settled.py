@@ -10,7 +10,7 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts, identity_checkers
-from corolistener.sim.instances import image_of
+from corolistener.sim.instances import Instance, image_of
 
 if TYPE_CHECKING:
     from corolistener.sim.vms import Estate
@@ -19,27 +19,41 @@ if TYPE_CHECKING:
 
 def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> str | None:
     """Return why the VMs have not settled yet, or None if they have. `states` holds the members of one quorate view."""
-    first = next(iter(states.values())).replica
+    first = next(iter(states.values()))
+    ledger = first.replica.ledger
     for node, s in states.items():
-        if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
-            return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
-        if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
-            return f"node {node}: stable up to {replication.committed(s)} of {first.version}"
-        mine = s.instances
-        if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
-            return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
-        if estate.options.watchdog_ms and not (estate.nodes[node].watchdog.armed and s.watchdog.timeout_ms):
-            return f"node {node}: its watchdog is not armed"
-    if first.ledger.panic is not None:
+        if why := _node_unsettled(world, estate, node, s, first):
+            return why
+    if ledger.panic is not None:
         return None
-    for name, row in first.ledger.placements.items():
-        why = _vm_unsettled(world, states, first.ledger, name, row)
+    for name, row in ledger.placements.items():
+        why = _vm_unsettled(world, states, ledger, name, row)
         if why is not None:
             return why
+    return _neglected(world, estate, states, ledger)
+
+
+def _node_unsettled(world: "World", estate: "Estate", node: NodeId, s: State, reference: State) -> str | None:
+    """Return why a node's ledger, instances or watchdog have not settled. The ledger must equal that of `reference`."""
+    first = reference.replica
+    if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
+        return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
+    if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
+        return f"node {node}: stable up to {replication.committed(s)} of {first.version}"
+    mine = s.instances
+    if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
+        return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
+    if estate.options.watchdog_ms and not (estate.nodes[node].watchdog.armed and s.watchdog.timeout_ms):
+        return f"node {node}: its watchdog is not armed"
+    return None
+
+
+def _neglected(world: "World", estate: "Estate", states: dict[NodeId, State], ledger: Ledger) -> str | None:
+    """Return a description of a VM that should be in the ledger and is not, or None."""
     for name, wanted in estate.users.wanted.items():
         runs = estate.executions.now.get(name, {})
         let_go = any(identity_checkers.strange(estate, node, name) for node in runs)
-        if not wanted or let_go or any(image_of(row.vm) == name for row in first.ledger.placements.values()):
+        if not wanted or let_go or any(image_of(row.vm) == name for row in ledger.placements.values()):
             continue
         if runs:
             return f"{name} runs on {sorted(runs)} and is in nobody's care"
@@ -91,34 +105,60 @@ def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
 def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
     estate = world.estate
     assert estate is not None
-    instances = {node: at.hypervisor.instances[name] for node, at in estate.nodes.items() if name in at.hypervisor.instances}
-    running = sorted(estate.executions.now.get(image_of(row.vm), {}))
     if row.frozen:
-        if len(running) > 1:
-            return f"{name} is frozen and runs on {running}"
-        allowed = all(accounts.fits_on(estate, ledger, row, node) for node in instances if node not in row.holders)
-        return f"{name} is frozen, and nobody has a second instance" if allowed and _uncontested(world, states, row) else None
+        return _frozen_unsettled(world, estate, states, ledger, row)
     if row.to:
         return f"{name} is on its way from node {row.node} to node {row.to}"
     if not row.on:
-        if estate.users.wanted.get(name) and row.node in states and _interrupted(world, estate, row.node, name):
-            return f"{name} is shut down, and its user started it on node {row.node}"
-        image, users = image_of(row.vm), estate.users
-        if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
-            node = users.began[image][0]
-            if node == row.node or node in instances:  # on other nodes, a manual start may be undone (docs/sabotage.md)
-                return f"{name} is shut down, and its user has started it on node {node}"
-        return f"{name} is shut down and runs on {running}" if running else None
-    proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` finds missing proofs
-    if (
-        estate.users.wanted.get(name)
-        and row.node not in states
-        and proven
-        and (taker := accounts.taker(estate, states, ledger, row))
-    ):
-        return f"{name} is placed on node {row.node}, which is not here, and fits on node {taker}"
+        return _off_unsettled(world, estate, states, row)
     if row.node not in states:
-        return None
+        return _lost_unsettled(estate, states, ledger, row)
+    return _placed_unsettled(world, estate, states, row)
+
+
+def _instances(estate: "Estate", name: VmName) -> dict[NodeId, Instance]:
+    """Return the instances with this name, by node."""
+    return {node: at.hypervisor.instances[name] for node, at in estate.nodes.items() if name in at.hypervisor.instances}
+
+
+def _running(estate: "Estate", row: Placed) -> list[NodeId]:
+    """Return the nodes on which the VM runs."""
+    return sorted(estate.executions.now.get(image_of(row.vm), {}))
+
+
+def _frozen_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
+    """Check that a frozen VM runs at most once, and that the reason to freeze it still exists."""
+    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
+    if len(running) > 1:
+        return f"{name} is frozen and runs on {running}"
+    allowed = all(accounts.fits_on(estate, ledger, row, node) for node in instances if node not in row.holders)
+    return f"{name} is frozen, and nobody has a second instance" if allowed and _uncontested(world, states, row) else None
+
+
+def _off_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], row: Placed) -> str | None:
+    """Check that a VM that is recorded as shut down does not run, and that its user has not started it."""
+    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
+    if estate.users.wanted.get(name) and row.node in states and _interrupted(world, estate, row.node, name):
+        return f"{name} is shut down, and its user started it on node {row.node}"
+    image, users = image_of(row.vm), estate.users
+    if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
+        node = users.began[image][0]
+        if node == row.node or node in instances:  # on other nodes, a manual start may be undone (docs/sabotage.md)
+            return f"{name} is shut down, and its user has started it on node {node}"
+    return f"{name} is shut down and runs on {running}" if running else None
+
+
+def _lost_unsettled(estate: "Estate", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
+    """Check that a VM stays placed on a lost node only if no member can take it."""
+    proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` finds missing proofs
+    if estate.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(estate, states, ledger, row)):
+        return f"{row.vm.name} is placed on node {row.node}, which is not here, and fits on node {taker}"
+    return None
+
+
+def _placed_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], row: Placed) -> str | None:
+    """Check that a VM that is placed on a member runs there with the right label, and has no other instance."""
+    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
         return f"{name} has stale copies on {stale}"

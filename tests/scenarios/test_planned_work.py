@@ -10,7 +10,7 @@ import pytest
 
 from corolistener.core.protocol.actions import ShutDownVm, StartVm, SuspendVm
 from corolistener.core.vms import departure
-from corolistener.sim import hypervisor, vm_times
+from corolistener.sim import vm_events, vm_times
 from corolistener.sim.script import Teller
 
 SEEDS = (1, 4, 7, 9, 14, 21)
@@ -20,7 +20,7 @@ SEEDS = (1, 4, 7, 9, 14, 21)
 @pytest.fixture(autouse=True)
 def busy_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make libvirt's events late, and let guests end at nearly the same time."""
-    monkeypatch.setattr(hypervisor, "NEWS_MS", (1, 1, 600))
+    monkeypatch.setattr(vm_events, "NEWS_MS", (1, 1, 600))
     monkeypatch.setattr(vm_times, "GUEST_ENDS_MS", (300, 300, 600))
 
 
