@@ -126,9 +126,8 @@ def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Pl
     unit = _unit(row, [each for each in rows if _lost(each, members)])
     names = {vm.name for vm in unit}
     there = [(each.vm, node) for each in rows if each.vm.name not in names for node in each.holders if node in members]
-    groups = [group for vm in unit for group in vm.apart]
-    if len(set(groups)) < len(groups):
-        return None  # contradictory rules: two VMs must share a node and must also run on different nodes
+    if _contradictory(unit):
+        return None
     able = (node for node in sorted(members) if node not in ledger.maintenance)
     return next((node for node in able if _takes(estate, node, unit, there)), None)
 
@@ -153,18 +152,32 @@ def _unit(row: Placed, lost: list[Placed]) -> list[Vm]:
     return unit
 
 
+def _contradictory(unit: list[Vm]) -> bool:
+    """Return whether two of these VMs, which must share a node, must also run on different nodes."""
+    groups = [group for vm in unit for group in vm.apart]
+    return len(set(groups)) < len(groups)
+
+
 def _takes(estate: "Estate", node: NodeId, unit: list[Vm], there: list[tuple[Vm, NodeId]]) -> bool:
-    options, mine = estate.options, [vm for vm, at in there if at == node]
+    mine = [vm for vm, at in there if at == node]
     together = frozenset[str]().union(*(vm.together for vm in unit))
     if any(at != node and vm.together & together for vm, at in there):
         return False
-    if any(vm.nodes is not None and node not in vm.nodes for vm in unit):
-        return False
-    if any(not vm.storages <= estate.nodes[node].hypervisor.storages for vm in unit):
+    if not all(_may_run(estate, node, vm) for vm in unit):
         return False
     if any(vm.apart & other.apart for vm in unit for other in mine):
         return False
-    every = [*mine, *unit]
+    return _has_room(estate, node, [*mine, *unit])
+
+
+def _may_run(estate: "Estate", node: NodeId, vm: Vm) -> bool:
+    """Return whether the VM is allowed on this node, and the node reaches the VM's storage."""
+    return (vm.nodes is None or node in vm.nodes) and vm.storages <= estate.nodes[node].hypervisor.storages
+
+
+def _has_room(estate: "Estate", node: NodeId, every: list[Vm]) -> bool:
+    """Return whether the node's VM limit, CPUs and memory are enough for all these VMs."""
+    options = estate.options
     within_limit = options.vm_limit is None or len(every) <= options.vm_limit
     enough_cpus = sum(vm.cpus for vm in every) <= options.cpus * CPU_OVERCOMMIT
     return within_limit and enough_cpus and sum(vm.memory_kib for vm in every) <= options.memory_of(node)

@@ -66,11 +66,16 @@ def draw_votes(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[Q
             lasts = dice.choice(CUT_MS)
             entries.append(_parts(dice, nodes, now, lasts))
             now += dice.randint(0, lasts)
-        fault = VOTES_FAULTS[name]
-        lasts_ms = dice.choice(fault.lasts) if fault.lasts else None
-        struck = dice.sample(nodes, dice.randint(1, len(nodes))) if name == "sample-started" else [dice.choice(nodes)]
-        entries += [Entry(now, name, f"n{node}", fault.words(dice, nodes), lasts_ms) for node in struck]
+        entries += _strikes(dice, nodes, now, name)
     return options, [entry for entry in entries if entry.at < ends]
+
+
+def _strikes(dice: Random, nodes: list[NodeId], at: int, name: str) -> list[Entry]:
+    """Choose the duration and the targets of one fault. Returns one entry for each target."""
+    fault = VOTES_FAULTS[name]
+    lasts_ms = dice.choice(fault.lasts) if fault.lasts else None
+    struck = dice.sample(nodes, dice.randint(1, len(nodes))) if name == "sample-started" else [dice.choice(nodes)]
+    return [Entry(at, name, f"n{node}", fault.words(dice, nodes), lasts_ms) for node in struck]
 
 
 def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
