@@ -131,7 +131,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Released: st.builds(messages.Released, _epochs),
     messages.Absent: st.builds(messages.Absent, _rings, _ids),
     messages.Farewell: st.builds(messages.Farewell),
-    messages.Vacated: st.builds(messages.Vacated, st.integers(0, 2**22)),
+    messages.DutiesReleased: st.builds(messages.DutiesReleased, st.integers(0, 2**22)),
     messages.Able: st.builds(messages.Able, st.text()),
     reports.Inventory: _inventories,
     messages.Term: st.builds(messages.Term, _epochs, VERSIONS, _text, ROWS, st.booleans()),
@@ -144,13 +144,15 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Ordered: st.builds(messages.Ordered, _counts, _orders, _text),
     messages.Granted: st.builds(messages.Granted, _ids, _counts, _ids),
     messages.Definition: st.builds(messages.Definition, _names, _text, _bytes),
-    messages.Lacking: st.builds(messages.Lacking, _ids, st.lists(st.tuples(_names, _text), max_size=4).map(tuple)),
+    messages.DefinitionRequest: st.builds(
+        messages.DefinitionRequest, _ids, st.lists(st.tuples(_names, _text), max_size=4).map(tuple)
+    ),
     messages.Refused: st.builds(messages.Refused, _ids, _counts, _text, _text),
     messages.Offer: st.builds(
         messages.Offer, _configs, _configs, _text, st.lists(_entries, max_size=4).map(tuple), _ids, _counts
     ),
-    messages.Wanted: st.builds(messages.Wanted, _configs, _ids),
-    messages.Text: st.builds(messages.Text, _configs, _bytes),
+    messages.ConfigRequest: st.builds(messages.ConfigRequest, _configs, _ids),
+    messages.ConfigContent: st.builds(messages.ConfigContent, _configs, _bytes),
     messages.Stored: st.builds(messages.Stored, _configs, _counts),
     messages.Unstored: st.builds(messages.Unstored, _configs, _text),
     messages.Committed: st.builds(

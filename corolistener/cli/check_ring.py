@@ -150,9 +150,9 @@ def times(found: Found) -> Iterator[Finding]:
     least = settings.least_lease_ms(token, consensus)
     chosen = f"{timing.lease_ms} ms ({terms})" if timing.lease_ms == least else f"{timing.lease_ms} ms, at least {least}"
     yield Finding(OK, "lease", chosen)
-    text = f"a lost master has stopped the service after {timing.vacated_ms} ms"
+    text = f"a lost master has stopped the service after {timing.holder_deadline_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
-    deadline = timing.vacated_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
+    deadline = timing.holder_deadline_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
     yield Finding(OK, "lease", f"an armed watchdog would have reset it after {deadline} ms ({terms})")
     if settings.vms.uri:

@@ -12,7 +12,7 @@ from corolistener.errors import RequestRefused
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
-WISHES = ("priority", "order", "together", "apart", "nodes", "manage")
+POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "manage")
 
 
 def arguments(parser: Parser) -> None:
@@ -152,9 +152,9 @@ def _move(args: argparse.Namespace) -> int:
 
 
 def _set(args: argparse.Namespace) -> int:
-    wanted = {key: getattr(args, key) for key in WISHES if getattr(args, key) is not None}
+    wanted = {key: getattr(args, key) for key in POLICY_KEYS if getattr(args, key) is not None}
     if not wanted:
-        raise RequestRefused("bad-request", f"nothing to change: give --{', --'.join(WISHES[:-1])} or --{WISHES[-1]}")
+        raise RequestRefused("bad-request", f"nothing to change: give --{', --'.join(POLICY_KEYS[:-1])} or --{POLICY_KEYS[-1]}")
     if "manage" in wanted:
         wanted["managed"] = wanted.pop("manage") == "yes"
         if not wanted["managed"] and len(wanted) > 1:

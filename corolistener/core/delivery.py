@@ -17,13 +17,16 @@ from corolistener.core.protocol.messages import (
     Alarm,
     Append,
     Committed,
+    ConfigContent,
+    ConfigRequest,
     Confirm,
     Definition,
+    DefinitionRequest,
+    DutiesReleased,
     Farewell,
     Granted,
     Heartbeat,
     Hello,
-    Lacking,
     Message,
     Offer,
     OpenLedger,
@@ -33,11 +36,8 @@ from corolistener.core.protocol.messages import (
     Released,
     Stored,
     Term,
-    Text,
     Unstored,
-    Vacated,
     Verdict,
-    Wanted,
     Withdrawn,
 )
 from corolistener.core.recovery import relocation
@@ -57,15 +57,15 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
                     s.lease.came_back(count)
                 else:
                     s.lease.heard(sender)
-        case Inventory() | Definition() | Lacking() | Ordered() | Granted():
+        case Inventory() | Definition() | DefinitionRequest() | Ordered() | Granted():
             _of_vms(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
-        case Absent() | Farewell() | Released() | Vacated() | Able():
+        case Absent() | Farewell() | Released() | DutiesReleased() | Able():
             _of_presence(s, sender, message, now)
         case Term() | Append() | Confirm() | Alarm() | OpenLedger():
             _of_ledger(s, sender, message, now)
-        case Proposed() | Wanted() | Text() | Stored() | Unstored() | Committed():
+        case Proposed() | ConfigRequest() | ConfigContent() | Stored() | Unstored() | Committed():
             _of_configuration(s, sender, message, now)
         case Refused():
             orders.answered(s, message)
@@ -81,7 +81,9 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     reactions.take(s, view_changes.form_if_complete(s, now), now)
 
 
-def _of_vms(s: State, sender: NodeId, message: Inventory | Definition | Lacking | Ordered | Granted, now: Instant) -> None:
+def _of_vms(
+    s: State, sender: NodeId, message: Inventory | Definition | DefinitionRequest | Ordered | Granted, now: Instant
+) -> None:
     """Handle members' reports about VMs and definitions, and operator requests about VMs."""
     match message:
         case Inventory():
@@ -90,8 +92,8 @@ def _of_vms(s: State, sender: NodeId, message: Inventory | Definition | Lacking 
             s.planning.reported(sender)
         case Definition():
             if s.definitions.delivered(message, sender == s.me, s.out):
-                s.instances.spread((message.name, message.definition))
-        case Lacking():
+                s.instances.replicated((message.name, message.definition))
+        case DefinitionRequest():
             s.definitions.lacking(message, s.me)
         case Ordered():
             orders.delivered(s, sender, message, now)
@@ -101,7 +103,7 @@ def _of_vms(s: State, sender: NodeId, message: Inventory | Definition | Lacking 
             assert_never(message)
 
 
-def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released | Vacated | Able, now: Instant) -> None:
+def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released | DutiesReleased | Able, now: Instant) -> None:
     """Handle messages about nodes that are absent, leave, released the service, or can or cannot be master."""
     match message:
         case Absent():
@@ -112,7 +114,7 @@ def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released
                 s.role.said_farewell(now)
         case Released():
             reactions.take(s, view_changes.released_delivered(s, sender, message), now)
-        case Vacated():
+        case DutiesReleased():
             reactions.take(s, view_changes.vacated_delivered(s, sender), now)
         case Able():
             ability.delivered(s, sender, message)
@@ -139,15 +141,15 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
 
 
 def _of_configuration(
-    s: State, sender: NodeId, message: Proposed | Wanted | Text | Stored | Unstored | Committed, now: Instant
+    s: State, sender: NodeId, message: Proposed | ConfigRequest | ConfigContent | Stored | Unstored | Committed, now: Instant
 ) -> None:
     """Handle messages that change corosync.conf, transfer it, or report which version a node has stored."""
     match message:
         case Proposed():
             change_requests.proposed(s, sender, message)
-        case Wanted():
+        case ConfigRequest():
             s.local_file.wanted(message, s.out)
-        case Text():
+        case ConfigContent():
             s.local_file.text(message, sender, s.out)
         case Stored():
             change_requests.stored(s, sender, message)

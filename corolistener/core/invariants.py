@@ -65,7 +65,9 @@ def _service_only_when_cleared(s: State, actions: list[Action], now: Instant) ->
         return None
     others = {node: since for node, since in s.holders.possible.items() if node != s.me}
     silent = s.holders.unattended
-    waiting = {n: since for n, since in others.items() if since is None or n in silent or now < mastership.vacated(s, n, since)}
+    waiting = {
+        n: since for n, since in others.items() if since is None or n in silent or now < mastership.holder_deadline(s, n, since)
+    }
     claims = {n: since for n, since in waiting.items() if since is None or not mastership.proven(s, n)}
     return f"service started while {claims} may serve" if claims else None
 

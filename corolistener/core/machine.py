@@ -25,6 +25,7 @@ from corolistener.core.protocol.events import (
     ChangeAsked,
     Configured,
     ConfirmAsked,
+    CorosyncConfigVersion,
     CorosyncLost,
     Defined,
     DefinitionSeen,
@@ -33,8 +34,8 @@ from corolistener.core.protocol.events import (
     DeviceCame,
     Event,
     Finished,
-    Found,
     GroupChanged,
+    HoldingsFound,
     HypervisorLost,
     InstanceChanged,
     LeaveAsked,
@@ -45,7 +46,6 @@ from corolistener.core.protocol.events import (
     Probed,
     QuorumChanged,
     RingChanged,
-    Running,
     SendingLost,
     Speaking,
     TimePassed,
@@ -85,7 +85,7 @@ class Core(Questions):
         self._notice_stall(now)
         if s.lease.ends is not None and now >= s.lease.ends:
             reactions.take(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
-        quiet, before = passes.quiet(s, event), passes.looked_at(s)
+        quiet, before = passes.changes_nothing(s, event), passes.looked_at(s)
         self._take_in(event, now)
         carriage.notice_stall(s, now)
         if quiet and before == passes.looked_at(s) and passes.at_rest(s, now):
@@ -131,7 +131,7 @@ class Core(Questions):
                 carriage.bad_message(s, sender, why)
             case SendingLost() | Speaking():
                 reactions.take(s, carriage.carried(s, event, now), now)
-            case Found() | Probed() | Running() | WatchdogArmed() | Linked() | LinksSurveyed():
+            case HoldingsFound() | Probed() | CorosyncConfigVersion() | WatchdogArmed() | Linked() | LinksSurveyed():
                 self._told(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
                 address.heard(s, event, now)
@@ -188,15 +188,17 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _told(self, event: Found | Probed | Running | WatchdogArmed | Linked | LinksSurveyed, now: Instant) -> None:
+    def _told(
+        self, event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed, now: Instant
+    ) -> None:
         """Handle an event about this machine."""
         s = self.state
         match event:
-            case Found():
+            case HoldingsFound():
                 s.duties.adopt(event, s.out)
             case Probed():
                 ability.probed(s, event, now)
-            case Running():
+            case CorosyncConfigVersion():
                 s.local_file.loaded(event.version)
                 s.recount.started(event)
             case WatchdogArmed(timeout_ms):
@@ -212,7 +214,7 @@ class Core(Questions):
         view_changes.shorten(s, config.timing.lease_ms)
         service_limits.shorten(s)
         address.configured(s, old.cloud)
-        s.out.hello = s.out.hello or old.database != config.database or old.care.capacity != config.care.capacity
+        s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
         s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
         coordinator.configured(s, config.cluster)
 
@@ -242,7 +244,7 @@ class Core(Questions):
         self.broken = Broken(
             out=s.out,
             quorum=replace(s.quorum),
-            hypervisor=s.config.care.hypervisor or s.me in s.replica.ledger.at,
+            hypervisor=s.config.vms.hypervisor or s.me in s.replica.ledger.at,
             known=s.instances.known,
             watchdog_ms=0 if disarmed else s.watchdog.timeout_ms,
             heartbeat_ms=timing.heartbeat_ms,

@@ -16,11 +16,21 @@ from corolistener.core.protocol.events import (
     WatchdogArmed,
 )
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
-from corolistener.core.protocol.messages import Append, Definition, Granted, Heartbeat, Lacking, Ordered, Term, Text, Wanted
+from corolistener.core.protocol.messages import (
+    Append,
+    ConfigContent,
+    ConfigRequest,
+    Definition,
+    DefinitionRequest,
+    Granted,
+    Heartbeat,
+    Ordered,
+    Term,
+)
 from corolistener.core.state import State
 from corolistener.ids import Instant
 
-UNELECTING = (Heartbeat, Inventory, Definition, Lacking, Append, Term, Ordered, Granted, Wanted, Text)
+UNELECTING = (Heartbeat, Inventory, Definition, DefinitionRequest, Append, Term, Ordered, Granted, ConfigRequest, ConfigContent)
 """Messages that do not affect an election: they do not change members, their files, or whether they can be master."""
 
 
@@ -39,7 +49,7 @@ def ends_there(action: Action) -> bool:
     return isinstance(action, Record | FeedWatchdog)
 
 
-def quiet(s: State, event: Event) -> bool:
+def changes_nothing(s: State, event: Event) -> bool:
     """Return whether the event is quiet, which means that it needs no full pass.
 
     Nearly all events are quiet:
@@ -52,7 +62,7 @@ def quiet(s: State, event: Event) -> bool:
         case TimePassed() | Speaking() | Delivered(message=Heartbeat()):
             return True
         case Delivered(message=Definition()):
-            return not s.instances.waiting and not s.definitions.untold
+            return not s.instances.waiting and not s.definitions.to_multicast
         case Delivered(message=Inventory()):
             return not s.role.acting
         case Delivered(message=Append(rows=rows)):

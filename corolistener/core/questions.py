@@ -75,7 +75,7 @@ class Questions:
         - `uuid`: the UUID of the VM; '' if unknown.
         - `sharing`: the VMs that share a disk with this VM.
         """
-        return start_check.objection(self.state, name, now, uuid, sharing)
+        return start_check.reason_not_to_start(self.state, name, now, uuid, sharing)
 
     def outlook(self, now: Instant, before: Outlook) -> Outlook:
         """Return the cluster state as client programs see it. `before` is the result of the previous call."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.protocol.actions import DropAddress, KillService, Lock, ReleaseLock, StopService
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.messages import Vacated
+from corolistener.core.protocol.messages import DutiesReleased
 from corolistener.core.protocol.reasons import Reason
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
@@ -186,7 +186,7 @@ def _say_vacated() -> None:
             return
         handle.join(GROUP)
         _await(handle, lambda value: isinstance(value, cpg.GroupChanged))
-        handle.mcast(wire.encode(Vacated(os.getpid())))
+        handle.mcast(wire.encode(DutiesReleased(os.getpid())))
         _await(handle, lambda value: isinstance(value, cpg.Delivered) and value.node == me and value.pid == os.getpid())
     finally:
         handle.close()

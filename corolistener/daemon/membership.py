@@ -108,7 +108,7 @@ class _Handles:
         except NotExist:
             return Timers(token, consensus, 30_000)  # votequorum's default
 
-    def running(self) -> events.Running:
+    def running(self) -> events.CorosyncConfigVersion:
         """Return the config version, cluster name, node id and addresses that corosync uses on this node."""
         me = self._me
         try:
@@ -118,7 +118,7 @@ class _Handles:
         keys = [key for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid") and int(self.map.get(key)) == me]
         own = keys[0].removesuffix("nodeid") if keys else "nodelist.node.none."
         addresses = tuple(str(self.map.get(key)) for key in sorted(self.map.keys(own)) if key.endswith("_addr"))
-        return events.Running(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
+        return events.CorosyncConfigVersion(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
 
     def counted(self, nodes: Iterable[int]) -> events.VotesCounted:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
@@ -159,7 +159,7 @@ class Membership:
         self._handles: _Handles | None = None
         self._watched: list[int] = []
         self._counted: events.VotesCounted | None = None
-        self._ran: events.Running | None = None
+        self._ran: events.CorosyncConfigVersion | None = None
         self._count = asyncio.Event()
         self._time = asyncio.Event()
         self._gone = asyncio.Event()
@@ -334,7 +334,7 @@ class Membership:
             self._log.say("bug", action="inquire", why=repr(error))
             self._gone.set()
 
-    def _tell_running(self, runs: events.Running) -> None:
+    def _tell_running(self, runs: events.CorosyncConfigVersion) -> None:
         if runs != self._ran:
             self._ran = runs
             self._post([runs])

@@ -122,7 +122,7 @@ class Node:
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()
-        found = events.Found(
+        found = events.HoldingsFound(
             address=self.settings.address is not None and await self.addresses.present(self.settings.address),
             locks=await self.locks.found(),
             service=await self._service_runs(),
@@ -316,7 +316,7 @@ class Node:
             cloud=settings.address,
             on_takeover=settings.cluster.on_takeover,
             database=settings.replicated,
-            care=self.vms.care(),
+            vms=self.vms.vms(),
             relied_on=relied_on(settings, self._vms),
             serving=Serving(
                 int(settings.service.timeout_s * 1000),

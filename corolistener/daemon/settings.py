@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
-from corolistener.core.model.config import Care, CloudAddress, OnTakeover, ProofKind, Timing
+from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Timing, VmConfig
 from corolistener.daemon import setting_types as kinds
 from corolistener.daemon import vmmgr
 from corolistener.daemon.setting_types import Kind
@@ -140,7 +140,7 @@ class Fencing:
     If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
     """
 
-    proofs: Annotated[tuple[ProofKind, ...], PROOFS] = Care().proofs
+    proofs: Annotated[tuple[ProofKind, ...], PROOFS] = VmConfig().proofs
     heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000)] = 500
     lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000)] = None
     grace_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 2000
@@ -183,7 +183,7 @@ class Vms:
     shared_storage: Annotated[tuple[str, ...], kinds.STORAGES] = ()
     reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
     max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
-    parallel_starts: Annotated[int, kinds.whole(1, 64)] = Care().parallel_starts
+    parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG] = True
 

@@ -72,10 +72,10 @@ def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
 def _here(settings: Settings) -> Here:
     corrected = places.prepare_state(settings.paths.state)
     places.require_run(settings.paths.run)
-    return Here(*whoami(settings), corrected)
+    return Here(*find_local_node(settings), corrected)
 
 
-def whoami(settings: Settings) -> tuple[NodeId, Cluster]:
+def find_local_node(settings: Settings) -> tuple[NodeId, Cluster]:
     """Return this node's id and the facts of corosync.conf. Raises ConfigError, or MissingError if a retry may help.
 
     The id is read from the running corosync, which works even if the node has lost its address. If corosync is not running, the

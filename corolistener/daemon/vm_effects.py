@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import Care, Cluster, OnShutdown, Unreconciled
+from corolistener.core.model.config import Cluster, EvictionPolicy, OnShutdown, VmConfig
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
@@ -131,16 +131,16 @@ class VmEffects:
 
         return perform
 
-    def care(self) -> Care:
+    def vms(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
-        return Care(
+        return VmConfig(
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,
             proofs=self.settings.fencing.proofs,
             agents=self.agents.nodes(),
             parallel_starts=self.settings.vms.parallel_starts,
             on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
-            disallowed=Unreconciled(self.settings.fencing.disallowed),
+            disallowed=EvictionPolicy(self.settings.fencing.disallowed),
             weak=self.weak,
             weak_watchdogs=self.settings.fencing.weak_watchdogs,
         )

@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.events import Found, Outcome, Result
+from corolistener.core.protocol.events import HoldingsFound, Outcome, Result
 from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
@@ -99,10 +99,10 @@ class Machine:
         found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
         return tuple(why for why, wrong in found if wrong)
 
-    def found(self) -> Found:
+    def found(self) -> HoldingsFound:
         """Return the duties that a new daemon finds on this machine."""
         status = (self.service or self.primary) is not self.status_lies
-        return Found(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
+        return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
 
     def let_go(self) -> None:
         """Release the master's duties, as cli/let_go does when the daemon has exited and will not be restarted."""

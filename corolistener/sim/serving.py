@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from corolistener.core.model.config import Serving
 from corolistener.core.protocol.events import Departure, Probed
-from corolistener.core.protocol.messages import Vacated
+from corolistener.core.protocol.messages import DutiesReleased
 from corolistener.ids import NodeId
 from corolistener.wire import ring as wire
 
@@ -30,7 +30,7 @@ def let_go(world: "World", node: NodeId) -> None:
         return
     corosync = world.totem.nodes[node]
     world.totem.connect(node, LET_GO_PID)
-    world.totem.say(node, wire.encode(Vacated(LET_GO_PID)))
+    world.totem.say(node, wire.encode(DutiesReleased(LET_GO_PID)))
 
     def leave() -> None:
         if world.totem.nodes.get(node) is corosync:

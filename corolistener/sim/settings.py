@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from corolistener.core.model.config import OnShutdown, ProofKind, Unreconciled
+from corolistener.core.model.config import EvictionPolicy, OnShutdown, ProofKind
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
@@ -13,16 +13,16 @@ Said = tuple[tuple[str, str], ...]
 USUAL: Said = (("version", "1"),)
 
 
-def care_of(said: Said) -> dict[str, Any]:
-    """Convert the fencing and shutdown settings into keyword arguments for the core's configuration class `Care`."""
-    given, care = dict(said), dict[str, Any]()
+def vm_config_of(said: Said) -> dict[str, Any]:
+    """Convert the fencing and shutdown settings into keyword arguments for the core's configuration class `VmConfig`."""
+    given, vms = dict(said), dict[str, Any]()
     if "fencing.proofs" in given:
-        care["proofs"] = tuple(map(ProofKind, given["fencing.proofs"].split("+")))
+        vms["proofs"] = tuple(map(ProofKind, given["fencing.proofs"].split("+")))
     if "vms.on_shutdown" in given:
-        care["on_shutdown"] = OnShutdown(given["vms.on_shutdown"])
+        vms["on_shutdown"] = OnShutdown(given["vms.on_shutdown"])
     if "fencing.disallowed" in given:
-        care["disallowed"] = Unreconciled(given["fencing.disallowed"])
-    return care
+        vms["disallowed"] = EvictionPolicy(given["fencing.disallowed"])
+    return vms
 
 
 class SettingsChecker:

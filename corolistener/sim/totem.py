@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.events import Departure, QuorumChanged, RingChanged, Running
+from corolistener.core.protocol.events import CorosyncConfigVersion, Departure, QuorumChanged, RingChanged
 from corolistener.engine.speech import Heard
 from corolistener.ids import NodeId
 from corolistener.sim import votequorum
@@ -479,7 +479,9 @@ class Totem:
             self._tell_quorum(other, 1)
             self.tell(other, [self.runs(other)])
 
-    def runs(self, node: NodeId) -> Running:
+    def runs(self, node: NodeId) -> CorosyncConfigVersion:
         """Return the version, cluster name and addresses that this node's corosync reports."""
         file = self.nodes[node].file
-        return Running(file.version, file.cluster, node, (f"172.31.224.{node}",) if file.cluster != SAMPLE else ("127.0.0.1",))
+        return CorosyncConfigVersion(
+            file.version, file.cluster, node, (f"172.31.224.{node}",) if file.cluster != SAMPLE else ("127.0.0.1",)
+        )

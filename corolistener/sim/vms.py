@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import Care, Config, OnShutdown, ProofKind, Unreconciled
+from corolistener.core.model.config import Config, EvictionPolicy, OnShutdown, ProofKind, VmConfig
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.needs import stored
 from corolistener.core.model.rows import Ledger
@@ -81,7 +81,7 @@ class VmOptions:
 
     watchdog_ms: int = 10_000
     agents: bool = False
-    proofs: tuple[ProofKind, ...] = Care().proofs
+    proofs: tuple[ProofKind, ...] = VmConfig().proofs
     boots_after_ms: int | None = 20_000
     memory_kib: int = 64 * GIB
     memories: tuple[tuple[NodeId, int], ...] = ()
@@ -89,7 +89,7 @@ class VmOptions:
     vm_limit: int | None = None
     parallel_starts: int = 4
     on_shutdown: OnShutdown = OnShutdown.MIGRATE
-    disallowed: Unreconciled = Unreconciled.KILL
+    disallowed: EvictionPolicy = EvictionPolicy.KILL
     locks: bool = False
     """True if disk images are locked, so that a VM cannot be started while another machine has an instance of that VM."""
     weak: str = ""
@@ -165,18 +165,18 @@ class Estate:
 
     # Methods that `World` calls
 
-    def care_of(self, node: NodeId) -> Care:
+    def vm_config_of(self, node: NodeId) -> VmConfig:
         o = self.options
         measured = Capacity(node, o.memory_of(node), o.cpus, frozenset({STORAGE}), vm_limit=o.vm_limit)
         measured = replace(measured, lacks=self.lacks.get(node, frozenset()))
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
-        care = Care(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
-        care = replace(care, weak=o.weak, weak_watchdogs=o.weak_watchdogs)
-        return replace(care, **settings.care_of(self.other_settings.get(node, ())))
+        vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
+        vms = replace(vms, weak=o.weak, weak_watchdogs=o.weak_watchdogs)
+        return replace(vms, **settings.vm_config_of(self.other_settings.get(node, ())))
 
     def configured(self, config: Config) -> Config:
-        return replace(config, care=self.care_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
+        return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
 
     def ports(self, daemon: "Daemon") -> dict[Family, Effect]:
         return {family: Port(partial(self._begin, daemon)) for family in VM_FAMILIES}
@@ -294,9 +294,9 @@ class Estate:
 
     def measure(self, node: NodeId) -> None:
         """Report the node's capacity to its daemon. While the node is in `unmeasured`, report the capacity as unknown."""
-        daemon, capacity = self.world.daemons.get(node), self.care_of(node).capacity
-        if daemon is not None and daemon.config.care.capacity != capacity:
-            self.world.configure(node, care=replace(daemon.config.care, capacity=capacity))
+        daemon, capacity = self.world.daemons.get(node), self.vm_config_of(node).capacity
+        if daemon is not None and daemon.config.vms.capacity != capacity:
+            self.world.configure(node, vms=replace(daemon.config.vms, capacity=capacity))
 
     def suspend(self, name: VmName) -> None:
         """Simulate a user who suspends a running VM. The checkers expect the node's daemon to detect the suspend if the daemon
@@ -451,7 +451,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         vm_limit=int(named["limit"]) if "limit" in named else None,
         parallel_starts=int(named.get("parallel", usual.parallel_starts)),
         on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
-        disallowed=Unreconciled(named.get("disallowed", usual.disallowed.value)),
+        disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
         locks="locks" in named,
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",

@@ -31,8 +31,8 @@ TYPES: dict[int, type[messages.Message]] = {
     6: messages.Verdict,
     8: messages.Refused,
     9: messages.Offer,
-    10: messages.Wanted,
-    11: messages.Text,
+    10: messages.ConfigRequest,
+    11: messages.ConfigContent,
     12: messages.Stored,
     13: messages.Unstored,
     14: messages.Committed,
@@ -44,9 +44,9 @@ TYPES: dict[int, type[messages.Message]] = {
     20: messages.Alarm,
     22: messages.Granted,
     23: messages.Definition,
-    24: messages.Lacking,
+    24: messages.DefinitionRequest,
     31: messages.OpenLedger,
-    40: messages.Vacated,
+    40: messages.DutiesReleased,
     41: messages.Able,
 }
 PROPOSED, ORDERED, PART = 7, 21, 30

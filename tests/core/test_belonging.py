@@ -5,7 +5,7 @@ import pytest
 from corolistener.core.machine import Core
 from corolistener.core.membership.belonging import foreign
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
-from corolistener.core.protocol.events import Running
+from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import Instant, NodeId
 
 ME = NodeId(3)
@@ -16,16 +16,25 @@ MEND = ": systemctl restart corosync"
 @pytest.mark.parametrize(
     ("runs", "why"),
     [
-        (Running(7, "VMmanager", ME, ("10.0.0.3", "10.1.0.3")), ""),
-        (Running(7), ""),
-        (Running(0, "debian", NodeId(1), ("127.0.0.1",)), "corosync runs cluster debian, the file says VMmanager" + MEND),
-        (Running(7, "VMmanager", NodeId(1), ("10.0.0.1",)), "corosync runs as node 1, the file says 3" + MEND),
-        (Running(7, "VMmanager", ME, ("10.0.0.9",)), "corosync runs with address 10.0.0.9, the file says 10.0.0.3" + MEND),
-        (Running(6, "VMmanager", ME, ("10.0.0.9",)), ""),
-        (Running(0, "VMmanager", ME, ("127.0.0.1",)), "corosync runs with address 127.0.0.1, the file says 10.0.0.3" + MEND),
+        (CorosyncConfigVersion(7, "VMmanager", ME, ("10.0.0.3", "10.1.0.3")), ""),
+        (CorosyncConfigVersion(7), ""),
+        (
+            CorosyncConfigVersion(0, "debian", NodeId(1), ("127.0.0.1",)),
+            "corosync runs cluster debian, the file says VMmanager" + MEND,
+        ),
+        (CorosyncConfigVersion(7, "VMmanager", NodeId(1), ("10.0.0.1",)), "corosync runs as node 1, the file says 3" + MEND),
+        (
+            CorosyncConfigVersion(7, "VMmanager", ME, ("10.0.0.9",)),
+            "corosync runs with address 10.0.0.9, the file says 10.0.0.3" + MEND,
+        ),
+        (CorosyncConfigVersion(6, "VMmanager", ME, ("10.0.0.9",)), ""),
+        (
+            CorosyncConfigVersion(0, "VMmanager", ME, ("127.0.0.1",)),
+            "corosync runs with address 127.0.0.1, the file says 10.0.0.3" + MEND,
+        ),
     ],
 )
-def test_what_runs_is_what_the_file_says(runs: Running, why: str) -> None:
+def test_what_runs_is_what_the_file_says(runs: CorosyncConfigVersion, why: str) -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
     assert foreign(core.state) == "", "corosync has not reported its configuration yet"
     core.step(runs, Instant(1))
@@ -35,8 +44,8 @@ def test_what_runs_is_what_the_file_says(runs: Running, why: str) -> None:
 
 def test_it_is_told_once_and_ends() -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
-    told = core.step(Running(0, "debian", ME), Instant(1))
+    told = core.step(CorosyncConfigVersion(0, "debian", ME), Instant(1))
     assert [each.code.value for each in told if hasattr(each, "code")] == ["corosync-foreign"]
-    assert core.step(Running(0, "debian", ME), Instant(2)) == []
-    core.step(Running(7, "VMmanager", ME), Instant(3))
+    assert core.step(CorosyncConfigVersion(0, "debian", ME), Instant(2)) == []
+    core.step(CorosyncConfigVersion(7, "VMmanager", ME), Instant(3))
     assert "foreign" not in core.state.out.told

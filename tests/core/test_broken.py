@@ -6,7 +6,7 @@ import pytest
 from test_invariants import ROW, acting
 
 from corolistener.core.broken import Broken, Held
-from corolistener.core.model.config import Care
+from corolistener.core.model.config import VmConfig
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
@@ -140,7 +140,7 @@ def test_who_sees_no_vms_may_have_those_that_the_ledger_places_here(rows: tuple[
     Found by the simulator: seed 20125, with two to five nodes and eight VMs.
     """
     core = acting(*rows)
-    core.state.config = replace(core.state.config, care=Care(hypervisor=False))
+    core.state.config = replace(core.state.config, vms=VmConfig(hypervisor=False))
     core.state.instances.known = False
     core.surrender()
     assert core.broken is not None

@@ -4,7 +4,7 @@ from corolistener.core.ledger.definitions import ASK_AGAIN_MS, ASK_MOST, TEXT_MO
 from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadDefinition
 from corolistener.core.protocol.events import Defined, DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.core.protocol.messages import Definition, Lacking
+from corolistener.core.protocol.messages import Definition, DefinitionRequest
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -31,7 +31,7 @@ def test_it_is_written_then_read_then_told_and_counts_when_it_is_delivered() -> 
     written(definitions, out)
     (said,) = out.take()
     assert said == Multicast(Definition(NAME, SHA, TEXT))
-    assert KEY not in definitions.spread
+    assert KEY not in definitions.replicated
     assert definitions.delivered(said.message, True, out)  # type: ignore[union-attr, arg-type]
     assert not definitions.delivered(said.message, True, out), "already known"  # type: ignore[union-attr, arg-type]
     definitions.tell(NOW, out)
@@ -48,20 +48,20 @@ def test_what_could_not_be_written_is_written_again_later() -> None:
     assert out.take() == []
     definitions.tell(Instant(NOW + 5000), out)
     written(definitions, out)
-    assert definitions.have == {KEY}
+    assert definitions.on_disk == {KEY}
 
 
 def test_what_cannot_be_read_is_not_there() -> None:
     definitions, out = DefinitionStore(), Out()
     definitions.recalled(DefinitionsListed((KEY,)))
-    definitions.lacking(Lacking(THIRD, (KEY,)), ME)
+    definitions.lacking(DefinitionRequest(THIRD, (KEY,)), ME)
     definitions.tell(NOW, out)
     assert out.take() == [], "the request was addressed to another node"
-    definitions.lacking(Lacking(ME, (KEY,)), ME)
+    definitions.lacking(DefinitionRequest(ME, (KEY,)), ME)
     definitions.tell(NOW, out)
     written(definitions, out, FAILED)
     assert [each.code for each in out.take() if isinstance(each, Note)] == [NoteCode.DEFINITION]
-    assert definitions.have == set()
+    assert definitions.on_disk == set()
     assert not definitions.finished(out.ticket(), DONE, NOW, 5000, out)
 
 
@@ -69,7 +69,7 @@ def test_a_text_that_the_ring_does_not_carry_is_told_and_left() -> None:
     definitions, out = DefinitionStore(), Out()
     definitions.defined(Defined(NAME, SHA, b"x" * (TEXT_MOST + 1)), out)
     assert [type(each) for each in out.take()] == [Note]
-    assert definitions.untold == set()
+    assert definitions.to_multicast == set()
 
 
 def test_who_lacks_something_asks_its_node_and_the_others_in_turn() -> None:
@@ -89,7 +89,7 @@ def test_who_lacks_something_asks_its_node_and_the_others_in_turn() -> None:
 
 
 def test_what_was_on_its_way_when_the_ring_was_lost_is_told_again() -> None:
-    definitions, out = DefinitionStore(have={KEY}, on_its_way={KEY}), Out()
+    definitions, out = DefinitionStore(on_disk={KEY}, on_its_way={KEY}), Out()
     definitions.lost()
     definitions.tell(NOW, out)
     assert [type(each) for each in out.take()] == [ReadDefinition]
@@ -102,7 +102,7 @@ def test_many_are_written_by_one_action_and_each_by_itself_when_that_failed() ->
     for each in texts:
         definitions.delivered(each, False, out)
     written(definitions, out)
-    assert definitions.have == {(VmName("v0"), SHA)}
+    assert definitions.on_disk == {(VmName("v0"), SHA)}
     written(definitions, out, FAILED)
     for outcome in (FAILED, DONE, DONE):
         (action, *notes) = [each for each in out.take() if not isinstance(each, Note)]
@@ -110,12 +110,12 @@ def test_many_are_written_by_one_action_and_each_by_itself_when_that_failed() ->
         assert not notes
         assert len(action.texts) == 1
         assert definitions.finished(action.ticket, outcome, NOW, 5000, out)
-    assert definitions.have == {(VmName(f"v{number}"), SHA) for number in (0, 2, 3)}
+    assert definitions.on_disk == {(VmName(f"v{number}"), SHA) for number in (0, 2, 3)}
     assert set(definitions.failed) == {(VmName("v1"), SHA)}
 
 
 def test_what_rows_name_is_missed_unless_it_is_here_or_on_its_way() -> None:
-    definitions, out = DefinitionStore(have={KEY}), Out()
+    definitions, out = DefinitionStore(on_disk={KEY}), Out()
     definitions.delivered(Definition(VmName("b"), SHA, TEXT), False, out)
     definitions.delivered(Definition(VmName("c"), SHA, TEXT), False, out)
     definitions.named([KEY, (VmName("b"), SHA), (VmName("c"), SHA), (VmName("d"), SHA)])

@@ -40,6 +40,6 @@ def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
                 told.add(message.name)
                 definitions.delivered(message, True, out)
     assert not waiting
-    assert len(definitions.have) == len(told) == 100
-    assert not definitions.untold
+    assert len(definitions.on_disk) == len(told) == 100
+    assert not definitions.to_multicast
     assert not definitions.unwritten

@@ -9,7 +9,7 @@ from corolistener.core.fencing import eviction
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.machine import Core
 from corolistener.core.membership.formation import Peer
-from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry, Unreconciled
+from corolistener.core.model.config import Cluster, Config, ConfigId, EvictionPolicy, NodeEntry
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import Inventory, Report, VmState
 from corolistener.core.model.rows import Maintenance, Panic, Placed, Rows, Version
@@ -90,7 +90,7 @@ def _being_fenced(s: State) -> None:
 
 
 def _held(s: State) -> None:
-    s.config = replace(s.config, care=replace(s.config.care, disallowed=Unreconciled.HOLD))
+    s.config = replace(s.config, vms=replace(s.config.vms, disallowed=EvictionPolicy.HOLD))
 
 
 def _needed(s: State) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from corolistener.core.fencing import kinds
 from corolistener.core.fencing.evidence import Fencing, deadline_ms, proof, proof_due
-from corolistener.core.model.config import Care, ProofKind, Timing
+from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known, Proven
 from corolistener.ids import Instant, NodeId
 
@@ -85,10 +85,10 @@ def test_when_an_operators_word_counts() -> None:
 
 @pytest.mark.parametrize(("weak", "known", "counts"), [("", False, True), ("virtual", False, False), ("virtual", True, True)])
 def test_a_watchdog_that_stands_still_with_its_node_is_no_proof(weak: str, known: bool, counts: bool) -> None:
-    accepted = kinds.accepted(Care(weak_watchdogs=known), weak)
+    accepted = kinds.accepted(VmConfig(weak_watchdogs=known), weak)
     assert (ProofKind.WATCHDOG in accepted) == counts
-    assert {*accepted, ProofKind.WATCHDOG} == set(Care().proofs), "the other kinds of proof stay valid"
-    assert (ProofKind.SUSPEND in kinds.accepted(Care(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
+    assert {*accepted, ProofKind.WATCHDOG} == set(VmConfig().proofs), "the other kinds of proof stay valid"
+    assert (ProofKind.SUSPEND in kinds.accepted(VmConfig(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
         "a node counts its lease itself"
     )
 

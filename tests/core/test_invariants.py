@@ -8,7 +8,7 @@ import pytest
 from corolistener.core import invariants
 from corolistener.core.machine import Core
 from corolistener.core.membership.formation import Peer
-from corolistener.core.model.config import Care, Cluster, Config, ConfigId, ProofKind
+from corolistener.core.model.config import Cluster, Config, ConfigId, ProofKind, VmConfig
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Panic, Placed, Proven, Rows, Version
@@ -44,7 +44,7 @@ ROW = Placed(A, ME, 4)
 
 def acting(*rows: Placed) -> Core:
     """Return the core of the master in a two-node view, with a lease and a committed ledger."""
-    core = Core(Config(ME, "boot", "run-1", Cluster(FILE, "VMmanager", ()), care=Care(hypervisor=True)))
+    core = Core(Config(ME, "boot", "run-1", Cluster(FILE, "VMmanager", ()), vms=VmConfig(hypervisor=True)))
     s = core.state
     s.mode, s.elected.master, s.role.acting = Mode.RUNNING, ME, True
     s.group.ring, s.group.ring_nodes, s.group.members, s.group.joined = RING, (ME, OTHER), (ME, OTHER), True

@@ -61,7 +61,7 @@ def test_where_no_agent_is_accepted_none_is_tried() -> None:
     core = acting(replace(ROW, node=GONE))
     s = core.state
     s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5130, 2000),)))
-    s.config = replace(s.config, care=replace(s.config.care, proofs=()))
+    s.config = replace(s.config, vms=replace(s.config.vms, proofs=()))
     agents.fence_lost(s, NOW)
     assert s.fencing.attempts == {}
 
@@ -105,7 +105,7 @@ def test_what_is_owed_is_shown_with_its_proof() -> None:
 
 def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
     s = acting().state
-    s.config = replace(s.config, care=replace(s.config.care, agents=(GONE,)))
+    s.config = replace(s.config, vms=replace(s.config.vms, agents=(GONE,)))
     s.requests.queue.append((ME, Ordered(4, FenceOrder(GONE))))
     assert orders.next_rows(s) == EMPTY
     (said,) = s.out.take()
@@ -137,7 +137,7 @@ def test_whatever_falls_due_is_considered() -> None:
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s = acting().state
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
-    agents.spare_returned(s)
+    agents.cancel_for_returned(s)
     assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
-    agents.spare_returned(s)
+    agents.cancel_for_returned(s)
     assert s.out.take() == []

@@ -6,7 +6,7 @@ from corolistener.core.model.edits import BumpVersion
 from corolistener.core.protocol.actions import Action, InstallConfig, Multicast, PrepareConfig, ReadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Stored, Text, Unstored, Wanted
+from corolistener.core.protocol.messages import ConfigContent, ConfigRequest, Stored, Unstored
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -22,8 +22,8 @@ class Node:
         self.out = Out()
         self.local_file = LocalFile(ME, FILES[1].id, FILES[1])
 
-    def aim(self, version: int, now: int = 0) -> list[Action]:
-        self.local_file.aim(FILES[version].id, Instant(now))
+    def set_target(self, version: int, now: int = 0) -> list[Action]:
+        self.local_file.set_target(FILES[version].id, Instant(now))
         return self.ask(now)
 
     def ask(self, now: int, *holders: NodeId) -> list[Action]:
@@ -31,7 +31,7 @@ class Node:
         return self.out.take()
 
     def text(self, version: int) -> list[Action]:
-        self.local_file.text(Text(FILES[version].id, b"text"), OTHER, self.out)
+        self.local_file.text(ConfigContent(FILES[version].id, b"text"), OTHER, self.out)
         return self.out.take()
 
     def finish(self, ticket: Ticket, outcome: Outcome, now: int = 0) -> list[Action]:
@@ -48,9 +48,9 @@ FULL = Outcome(Result.FAILED, "No space left on device")
 
 def test_asked_for_until_it_is_here() -> None:
     node = Node()
-    assert node.aim(2) == [Multicast(Wanted(FILES[2].id, OTHER))]
+    assert node.set_target(2) == [Multicast(ConfigRequest(FILES[2].id, OTHER))]
     assert node.ask(1) == []
-    assert node.ask(ASK_AGAIN_MS, NodeId(5), NodeId(3)) == [Multicast(Wanted(FILES[2].id, NodeId(3)))]
+    assert node.ask(ASK_AGAIN_MS, NodeId(5), NodeId(3)) == [Multicast(ConfigRequest(FILES[2].id, NodeId(3)))]
     assert node.text(3) == [], "a file that was not requested is ignored"
     (install,) = node.text(2)
     assert isinstance(install, InstallConfig)
@@ -65,7 +65,7 @@ def test_asked_for_until_it_is_here() -> None:
 def test_a_disk_that_does_not_take_it_is_tried_with_growing_pauses() -> None:
     node, now = Node(), 0
     pauses = []
-    node.aim(2)
+    node.set_target(2)
     for _ in range(7):
         (install,) = node.text(2)
         assert isinstance(install, InstallConfig)
@@ -82,7 +82,7 @@ def test_a_disk_that_does_not_take_it_is_tried_with_growing_pauses() -> None:
 def test_nothing_is_told_of_a_file_while_the_disk_is_written() -> None:
     node = Node()
     node.local_file.told = Stored(FILES[1].id)
-    node.aim(2)
+    node.set_target(2)
     (install,) = node.text(2)
     assert isinstance(install, InstallConfig)
     node.local_file.withdrawn(FILES[2].id, FILES[1].id, node.out)
@@ -101,7 +101,7 @@ LATE = Outcome(Result.TIMED_OUT, "no end within 30000 ms")
 def test_a_writing_that_does_not_end_is_taken_back_until_it_is_known_what_is_there() -> None:
     """The write may have worked despite the timeout. Until the content of the disk is known, the node does not report it."""
     node = Node()
-    node.aim(2)
+    node.set_target(2)
     (install,) = node.text(2)
     assert isinstance(install, InstallConfig)
     found = node.finish(install.ticket, LATE)
@@ -127,29 +127,29 @@ def test_withdrawing_what_is_not_here_does_nothing() -> None:
 
 def test_one_text_in_flight_serves_everybody() -> None:
     node = Node()
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
     (read,) = node.out.take()
     assert isinstance(read, ReadConfig)
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
-    node.local_file.wanted(Wanted(FILES[1].id, OTHER), node.out)
-    node.local_file.wanted(Wanted(FILES[2].id, ME), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, OTHER), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[2].id, ME), node.out)
     assert node.out.take() == []
     said = node.finish(read.ticket, Outcome(Result.DONE, cluster=FILES[1], text=b"text"))
-    assert said == [Multicast(Text(FILES[1].id, b"text"))]
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
+    assert said == [Multicast(ConfigContent(FILES[1].id, b"text"))]
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
     assert node.out.take() == []
-    node.local_file.text(Text(FILES[1].id, b"text"), ME, node.out)
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
+    node.local_file.text(ConfigContent(FILES[1].id, b"text"), ME, node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
     assert isinstance(node.out.take()[0], ReadConfig)
 
 
 def test_a_text_that_cannot_be_read_is_asked_for_again() -> None:
     node = Node()
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
     (read,) = node.out.take()
     assert isinstance(read, ReadConfig)
     assert node.finish(read.ticket, Outcome(Result.FAILED, "somebody changed it")) == []
-    node.local_file.wanted(Wanted(FILES[1].id, ME), node.out)
+    node.local_file.wanted(ConfigRequest(FILES[1].id, ME), node.out)
     assert isinstance(node.out.take()[0], ReadConfig)
 
 
@@ -163,7 +163,7 @@ def test_a_file_changed_by_hand_is_believed() -> None:
 def test_a_file_changed_by_hand_while_it_is_written_counts_only_if_the_writing_fails() -> None:
     for outcome, there in ((done(2), FILES[2].id), (FULL, FILES[4].id)):
         node = Node()
-        node.aim(2)
+        node.set_target(2)
         (install,) = node.text(2)
         assert isinstance(install, InstallConfig)
         assert not node.local_file.found(FILES[4])

@@ -12,7 +12,7 @@ from corolistener.core.membership import view_changes
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.membership.formation import form
 from corolistener.core.membership.lease import Sent
-from corolistener.core.model.config import Care, CloudAddress, NodeEntry, Serving, Timing
+from corolistener.core.model.config import CloudAddress, NodeEntry, Serving, Timing, VmConfig
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.actions import AnnounceAddress, Multicast, StopService
@@ -144,15 +144,15 @@ def test_a_node_that_missed_views_restarts_the_wait_for_a_former_master(mine: Ep
     s.standing.epoch, s.holders.possible = mine, {GONE: Instant(100)}
     formed = form({ME: hello(mine), OTHER: replace(hello(theirs), claims=(GONE,))}, s.group.ring)
     possible_holders.view_formed(s, ViewFormed(formed), NOW)
-    vacated = since + s.config.timing.vacated_ms
-    assert not mastership.over(s, GONE, Instant(vacated - 1))
-    assert mastership.over(s, GONE, Instant(vacated))
+    vacated = since + s.config.timing.holder_deadline_ms
+    assert not mastership.holder_excluded(s, GONE, Instant(vacated - 1))
+    assert mastership.holder_excluded(s, GONE, Instant(vacated))
 
 
 @pytest.mark.parametrize("hypervisor", [True, False])
 def test_only_a_node_with_a_hypervisor_sends_inventories(hypervisor: bool) -> None:
     s = acting(ROW).state
-    s.config = replace(s.config, care=Care(hypervisor=hypervisor))
+    s.config = replace(s.config, vms=VmConfig(hypervisor=hypervisor))
     reconciler.say(s, NOW)
     assert does(s, Multicast) is hypervisor
 

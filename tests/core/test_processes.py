@@ -11,7 +11,7 @@ from corolistener.core.model.config import ConfigId
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Departure, Event, GroupChanged, Speaking
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.core.protocol.messages import Absent, Committed, Farewell, Heartbeat, Hello, Message, Vacated
+from corolistener.core.protocol.messages import Absent, Committed, DutiesReleased, Farewell, Heartbeat, Hello, Message
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
 
@@ -155,8 +155,8 @@ def test_a_process_that_has_said_no_hello_is_not_heard_but_known_to_speak(group:
     assert group.says(new, 30, Heartbeat(RING, 1)) == group.says(new, 30, Farewell()) == []
     assert group.processes.sift(Speaking(new, 30), group.out) == (Speaking(new, 30),)
     assert group.processes.sift(BadMessage(new, "another version", 30), group.out) != ()
-    assert group.says(new, 30, Vacated(30)) != []
-    assert group.says(new, 30, Vacated(31)) == []
+    assert group.says(new, 30, DutiesReleased(30)) != []
+    assert group.says(new, 30, DutiesReleased(31)) == []
 
 
 def test_a_node_that_is_lost_takes_all_its_processes_with_it(group: Group) -> None:

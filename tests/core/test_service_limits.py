@@ -80,9 +80,9 @@ def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> N
 def test_time_proves_nothing_about_a_node_that_was_lost_without_its_daemon() -> None:
     s = acting().state
     s.holders.possible[N2] = Instant(0)
-    assert mastership.over(s, N2, Instant(1 << 40))
+    assert mastership.holder_excluded(s, N2, Instant(1 << 40))
     s.holders.unattended.add(N2)
-    assert not mastership.over(s, N2, Instant(1 << 40))
+    assert not mastership.holder_excluded(s, N2, Instant(1 << 40))
     possible_holders.released(s, ServiceReleased(N2), Instant(0))
     assert N2 not in s.holders.unattended
 

@@ -23,7 +23,7 @@ def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     def log(where: str) -> None:
         raise LookupError("it starts")
 
-    monkeypatch.setattr(start, "whoami", lambda settings: (1, None))
+    monkeypatch.setattr(start, "find_local_node", lambda settings: (1, None))
     monkeypatch.setattr(main, "Log", log)
     return path
 
@@ -45,13 +45,13 @@ def test_a_missing_file_is_waited_for(path: Path, monkeypatch: pytest.MonkeyPatc
     """The daemon releases the duties of the previous process before it waits. SIGTERM aborts the wait."""
     calls: list[str] = []
 
-    def whoami(settings: object) -> tuple[int, None]:
+    def find_local_node(settings: object) -> tuple[int, None]:
         calls.append("looks")
         if len(calls) < 4:
             raise MissingError("corosync.conf", 0, "No such file or directory")
         return 1, None
 
-    monkeypatch.setattr(start, "whoami", whoami)
+    monkeypatch.setattr(start, "find_local_node", find_local_node)
     monkeypatch.setattr(start, "AGAIN_S", 0.001)
     monkeypatch.setattr(start.let_go, "let_go", lambda run: calls.append("releases"))
     settings = load(str(path))

@@ -12,8 +12,8 @@ from corolistener.core.protocol.events import (
     BadMessage,
     ChangeAsked,
     Delivered,
-    Found,
     GroupChanged,
+    HoldingsFound,
     LeaveAsked,
     Outcome,
     QuorumChanged,
@@ -25,7 +25,7 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.lanes import Family
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Heartbeat, Hello, Wanted
+from corolistener.core.protocol.messages import ConfigRequest, Heartbeat, Hello
 from corolistener.core.protocol.reasons import Reason
 from corolistener.engine.lanes import DEADLINES_MS
 from corolistener.engine.pump import MOST_EVENTS, MOST_SENDING, SEND_AGAIN_MS, Pump
@@ -110,7 +110,7 @@ def test_too_much_unsent_is_told_to_the_core_which_begins_anew() -> None:
     node.radio.takes = False
     node.pump.run(Instant(1002))
     for _ in range(MOST_SENDING + 1):
-        node.pump._say(Wanted(FILE, ME), Instant(1003))
+        node.pump._say(ConfigRequest(FILE, ME), Instant(1003))
     assert isinstance(node.pump.events[-1], SendingLost)
     node.radio.heard.clear()
     node.pump.run(Instant(1004))
@@ -250,7 +250,7 @@ def test_a_hanging_effect_ends_at_the_lanes_deadline() -> None:
 
 def test_leaving_alone() -> None:
     node = Node()
-    node.pump.post(Found())
+    node.pump.post(HoldingsFound())
     node.join(1000)
     node.echo(1001)
     node.pump.post(LeaveAsked())

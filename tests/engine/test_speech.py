@@ -17,7 +17,7 @@ from corolistener.core.protocol.events import (
     RingChanged,
     Speaking,
 )
-from corolistener.core.protocol.messages import Absent, Farewell, Heartbeat, Message, Text, Wanted
+from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Message
 from corolistener.engine.speech import BULK_MOST, COST, PACKET_MOST, UNKNOWN_MS, Frame, Heard, Piece, Speech, heard
 from corolistener.ids import Instant, NodeId
 from corolistener.wire import parts
@@ -29,13 +29,13 @@ NOW = Instant(1000)
 BEAT, FILE = Heartbeat(RING, 1, protocol=PARTS_SINCE), ConfigId(1, "a" * 64)
 
 
-def long(size: int, word: bytes = b"x") -> Text:
+def long(size: int, word: bytes = b"x") -> ConfigContent:
     """Return a message that cannot be compressed."""
     text = b""
     while len(text) < size:
         word = hashlib.sha256(word).digest()
         text += word
-    return Text(FILE, text[:size])
+    return ConfigContent(FILE, text[:size])
 
 
 class Ring:
@@ -81,7 +81,7 @@ class Ring:
 
 def test_a_long_message_comes_whole_and_in_its_place() -> None:
     ring = Ring(ME, OTHER)
-    said = [Absent(RING, THIRD), long(5000), Farewell(), long(700, b"y"), Wanted(FILE, ME)]
+    said = [Absent(RING, THIRD), long(5000), Farewell(), long(700, b"y"), ConfigRequest(FILE, ME)]
     for message in said:
         ring.nodes[ME].say(message)
     ring.run()
@@ -113,7 +113,7 @@ def test_a_heartbeat_overtakes_whatever_waits() -> None:
     ring.say()
     assert wire.decode(ring.log[0][1], ME) == BEAT
     ring.run()
-    assert [type(message) for message in ring.got[OTHER]] == [Heartbeat, Text]
+    assert [type(message) for message in ring.got[OTHER]] == [Heartbeat, ConfigContent]
 
 
 def test_heartbeats_of_two_rings_and_a_part_are_not_in_one_packet() -> None:
@@ -144,7 +144,7 @@ def test_who_joins_in_the_middle_hears_it_from_its_beginning(heard_parts: int) -
     ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)))
     ring.nodes[THIRD].say(BEAT)
     ring.run()
-    texts = {node: [each for each in got if isinstance(each, Text)] for node, got in ring.got.items()}
+    texts = {node: [each for each in got if isinstance(each, ConfigContent)] for node, got in ring.got.items()}
     before = [message] if len(ring.got[ME]) and heard_parts >= 9 and not texts[THIRD] else []
     assert texts[ME] == texts[OTHER] == [message]
     assert texts[THIRD] == ([] if before else [message])
@@ -152,7 +152,7 @@ def test_who_joins_in_the_middle_hears_it_from_its_beginning(heard_parts: int) -
 
 def test_its_only_part_on_its_way_is_not_said_twice() -> None:
     ring = Ring(ME, OTHER)
-    message = Text(FILE, b"x" * 5000)
+    message = ConfigContent(FILE, b"x" * 5000)
     ring.nodes[ME].say(message)
     ring.say()
     assert len(ring.log) == 1

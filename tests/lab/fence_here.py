@@ -12,7 +12,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Fence, Until
 from corolistener.daemon import settings
 from corolistener.daemon.links import linked
-from corolistener.daemon.start import whoami
+from corolistener.daemon.start import find_local_node
 from corolistener.effects.fence import FenceAgents
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
@@ -22,7 +22,7 @@ MOST_S = 120
 
 async def main(order: str, node: NodeId) -> None:
     given = settings.load()
-    me, cluster = whoami(given)
+    me, cluster = find_local_node(given)
     told: list[tuple[str, dict[str, str]]] = []
     names = {entry.id: entry.name for entry in cluster.nodes}
     effect = FenceAgents(given.agents, names, me, linked, lambda code, fields: told.append((code, dict(fields))))

@@ -61,7 +61,7 @@ _stable, _write, _deadline_ms, _aim, _toward = (
     targets.target_of,
     Instance._toward,
 )
-_reconcile, _reported, _owed = adoption.reconcile, adoption._reported, proofs.owed
+_reconcile, _reported, _owed = adoption.reconcile, adoption._reported, proofs.awaiting_recovery
 _choose, _gone = mastership.choose, Instances.gone
 _feed, _open = watchdog.feed, replication._open
 
@@ -215,7 +215,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "the watchdog is always fed": [(watchdog, "suspended", lambda s: True)],
     "stale copies are kept": [(Instance, "_toward", _never_destroyed)],
     "no memory is needed": [(account, "_obstacle", lambda checks, memory_kib, room: None)],
-    "nothing is owed": [(proofs, "owed", lambda s: ())],
+    "nothing is owed": [(proofs, "awaiting_recovery", lambda s: ())],
     "what users shut down is not taken in": [(adoption, "reconcile", _all_on)],
     "whatever is reported is shut down": [(adoption, "_reported", _all_off)],
     "a lease needs no confirmed heartbeat": [
@@ -227,7 +227,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (admission, "admitted", lambda s, upto: True),
     ],
     "placement and generation are ignored on return": [(targets, "target_of", _whatever_is_there)],
-    "obligations are the former master's own": [(proofs, "owed", _private_obligations)],
+    "obligations are the former master's own": [(proofs, "awaiting_recovery", _private_obligations)],
     "a majority is one node": [(replication, "enough", lambda s, nodes: bool(nodes))],
     "the lowest member opens the ledger": [(replication, "_open", _lowest_opens)],
     "fencing and relocation go on in a panic": [

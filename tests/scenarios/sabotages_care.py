@@ -22,6 +22,6 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (proofs, "_at_rest", lambda s, node, inventory: True),
         (departure, "told_at_rest", lambda s: True),
         (mastership, "_blind", lambda s: False),
-        (watchdog, "suspended", lambda s: s.instances.quiet or not s.config.care.hypervisor),
+        (watchdog, "suspended", lambda s: s.instances.quiet or not s.config.vms.hypervisor),
     ],
 }

@@ -13,7 +13,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
-_over, _choose, _adopt = mastership.over, mastership.choose, Duties.adopt
+_over, _choose, _adopt = mastership.holder_excluded, mastership.choose, Duties.adopt
 
 
 def _over_by_time(s: State, node: NodeId, now: Instant) -> bool:
@@ -41,7 +41,7 @@ def _always_awaited(s: State, now: Instant) -> bool:
 
 SERVICE: dict[str, list[tuple[Any, str, Any]]] = {
     "a stop of the service has all the time it wants": [(service_limits, "overdue", lambda s, now: False)],
-    "time proves that a node without a daemon has let go": [(mastership, "over", _over_by_time)],
+    "time proves that a node without a daemon has let go": [(mastership, "holder_excluded", _over_by_time)],
     "a database is promoted without a proof": [(possible_holders, "_need_proofs", lambda s: None)],
     "nobody waits for a service that cannot be killed": [
         (service_limits, "may_last_ms", _grace_only),

@@ -22,7 +22,7 @@ FIRST_TRIED = {
 """A seed that detects the sabotage, if the search takes long. Search again whenever the faults change."""
 
 SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
-    "service does not wait for the former master's lease": (mastership, "cleared", lambda s, now: True),
+    "service does not wait for the former master's lease": (mastership, "no_other_holder", lambda s, now: True),
     "nobody waits for a former master that is alive": (mastership, "here", lambda s: False),
     "a lease never ends": (view_changes, "end_lease", lambda s, reason: iter(())),
     "a lease needs no quorum": (Quorum, "holds", lambda self, nodes: True),

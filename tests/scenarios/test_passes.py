@@ -30,7 +30,7 @@ class Again:
         for daemon in world.daemons.values():
             core = daemon.pump.core
             if core.state.replica.unshelved:
-                continue  # rows arrived during a write: the end of the write causes a pass (passes.quiet)
+                continue  # rows arrived during a write: the end of the write causes a pass (passes.changes_nothing)
             if self.looked.get(core) != core.turns and core.state.pace.silent and not core.state.out.hello and daemon.alive:
                 self.looked[core] = core.turns
                 self.silent += 1

@@ -100,7 +100,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         )
         return Outcome(Result.FAILED, f"{why}: `corolistener votes` changes them one at a time")
     listed = {entry.id for entry in cluster.nodes}
-    for node in proofs.owed(s):
+    for node in proofs.awaiting_recovery(s):
         if node not in listed and ledger.proven(node) is None:
             names = ", ".join(row.vm.name for row in ledger.on(node) if row.on)
             mend = f"`corolistener fence {node}`, or switch it off and `corolistener fence --confirm {node}`"

@@ -137,7 +137,7 @@ def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
     """
     s.transaction.ended(message.config)
     s.changes.offer = None
-    s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.rewrite_ms))
+    s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.transaction_ms))
     s.out.note(NoteCode.WITHDRAWN, version=message.config.version, why=message.why)
     s.local_file.withdrawn(message.config, message.base, s.out)
     if message.asked_by == s.me:
@@ -159,7 +159,7 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
     s.transaction.settle(files, s.local_file, s.quorum, now, s.config.timing, s.out)
     _withdraw_again(s, now)
     goal = _goal(s, files)
-    s.local_file.aim(goal, now)
+    s.local_file.set_target(goal, now)
     if s.transaction.idle and goal is None:
         s.local_file.bump_version(s.changes.highest_version + 1, s.group.present, now, s.out)
     if goal is not None and s.group.settled:
@@ -193,7 +193,7 @@ def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
     if file.tries >= WITHDRAW_TRIES:
         s.changes.withdrawn = None
         return
-    s.changes.withdrawn = replace(file, until=Instant(now + s.config.timing.rewrite_ms), tries=file.tries + 1)
+    s.changes.withdrawn = replace(file, until=Instant(now + s.config.timing.transaction_ms), tries=file.tries + 1)
     s.local_file.withdrawn(file.config, file.base, s.out)
 
 

@@ -16,7 +16,7 @@ from corolistener.core.model.edits import BumpVersion, RevertTo
 from corolistener.core.protocol.actions import InstallConfig, Multicast, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Stored, Text, Unstored, Wanted
+from corolistener.core.protocol.messages import ConfigContent, ConfigRequest, Stored, Unstored
 from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -128,7 +128,7 @@ class LocalFile:
         self.file, self.cluster = cluster.id, cluster
         return True
 
-    def aim(self, target: ConfigId | None, now: Instant) -> None:
+    def set_target(self, target: ConfigId | None, now: Instant) -> None:
         """Set the corosync.conf that this node should fetch; None keeps the current file."""
         if target != self.target:
             self.target, self.failures, self.ask_at = target, 0, now
@@ -138,20 +138,20 @@ class LocalFile:
         source = min(holders, default=None)
         if self.target is not None and source is not None and not self.busy and now >= self.ask_at:
             self.ask_at = Instant(now + ASK_AGAIN_MS)
-            out.do(Multicast(Wanted(self.target, source)))
+            out.do(Multicast(ConfigRequest(self.target, source)))
 
     def deadline(self) -> list[Instant]:
         """Return the times of the next retries: requesting the target file, and raising the local file's version."""
         asks, stale = self.target is not None and not self.busy, self.running > self.file.version
         return [self.ask_at] * asks + [self.bump_at] * stale
 
-    def wanted(self, message: Wanted, out: Out) -> None:
+    def wanted(self, message: ConfigRequest, out: Out) -> None:
         """Send corosync.conf in reply to a member's request. Further requests are ignored while that multicast is in flight."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
             self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
             out.do(ReadConfig(self.serve, self.file))
 
-    def text(self, message: Text, sender: NodeId, out: Out) -> None:
+    def text(self, message: ConfigContent, sender: NodeId, out: Out) -> None:
         if sender == self.me:
             self.serving = None
         elif message.config == self.target and not self.busy:
@@ -193,7 +193,7 @@ class LocalFile:
         if ticket == self.serve:
             self.serve = None
             if done and self.serving is not None:
-                out.do(Multicast(Text(self.serving, outcome.text)))
+                out.do(Multicast(ConfigContent(self.serving, outcome.text)))
             else:
                 self.serving = None
         elif ticket == self.install:

@@ -121,7 +121,7 @@ class Transaction:
     def _offer(self, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
         assert self.request is not None
-        self.stage, self.deadline, self.refusals, self.reloads = Stage.OFFERED, Instant(now + timing.rewrite_ms), {}, 0
+        self.stage, self.deadline, self.refusals, self.reloads = Stage.OFFERED, Instant(now + timing.transaction_ms), {}, 0
         self.refused = False
         self.asked = frozenset(members)
         request, cluster = self.request, self.cluster
@@ -171,7 +171,7 @@ class Transaction:
         assert self.request is not None
         request = self.request
         out.do(Multicast(Withdrawn(self.cluster.id, self.base, why, request.asked_by, request.number)))
-        self.stage, self.deadline = Stage.ENDING, Instant(now + timing.rewrite_ms)
+        self.stage, self.deadline = Stage.ENDING, Instant(now + timing.transaction_ms)
         if not request.operators:
             self._back_off(now, timing)
 
@@ -221,6 +221,6 @@ class Transaction:
             self._withdraw(f"corosync did not reload: {outcome.why or outcome.result.value}", now, timing, out)
             return
         request, cluster = self.request, self.cluster
-        self.stage, self.deadline, self.failures = Stage.ENDING, Instant(now + timing.rewrite_ms), 0
+        self.stage, self.deadline, self.failures = Stage.ENDING, Instant(now + timing.transaction_ms), 0
         watched = request.may_cost_nodes
         out.do(Multicast(Committed(cluster.id, self.base, cluster.nodes, watched, request.asked_by, request.number)))

@@ -18,7 +18,7 @@ WHY_MOST = 300
 
 def proceed(s: FencingScope, now: Instant) -> None:
     """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic."""
-    spare_returned(s)
+    cancel_for_returned(s)
     if not s.role.acting:
         s.fencing.stop_waiting()
     elif s.replica.ledger.panic is None:
@@ -35,8 +35,8 @@ def deadline(s: FencingScope) -> list[Instant]:
 
 
 def fence_lost(s: FencingScope, now: Instant) -> None:
-    care, fencing, ledger = s.config.care, s.fencing, s.replica.ledger
-    if ProofKind.AGENT not in care.proofs:
+    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
+    if ProofKind.AGENT not in vms.proofs:
         return
     fencing.requested -= {node for node in fencing.requested if presence.here(s, node) or ledger.proven(node) is not None}
     wanted = _to_fence(s)
@@ -49,10 +49,10 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 def _to_fence(s: FencingScope) -> list[NodeId]:
     """Return the lost nodes that need a proof and have a fence agent, sorted by id."""
-    care, fencing, ledger = s.config.care, s.fencing, s.replica.ledger
+    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
     unattended = (node for node in s.holders.unattended if not presence.here(s, node))
-    gone = sorted({*proofs.owed(s), *fencing.requested, *unattended})
-    return [n for n in gone if n in care.agents and n in ledger.known and ledger.proven(n) is None]
+    gone = sorted({*proofs.awaiting_recovery(s), *fencing.requested, *unattended})
+    return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proven(n) is None]
 
 
 def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
@@ -73,7 +73,7 @@ def _proves(s: FencingScope, node: NodeId) -> bool:
     return seen is not None and seen.boot == boot and seen.kind in proofs.accepted(s, node)
 
 
-def spare_returned(s: FencingScope) -> None:
+def cancel_for_returned(s: FencingScope) -> None:
     """Cancel the fencing of nodes that have returned.
 
     The proof is no longer needed, and fencing would force another boot. Without the cancellation, a node that boots before its

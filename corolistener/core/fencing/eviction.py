@@ -8,7 +8,7 @@ from corolistener.core.fencing import agents
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership.facts import ViewFormed
-from corolistener.core.model.config import Unreconciled
+from corolistener.core.model.config import EvictionPolicy
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.protocol.actions import KillNode, Until
 from corolistener.core.protocol.log_codes import NoteCode
@@ -49,16 +49,16 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
 def end(s: FencingScope, now: Instant) -> None:
     """Evict a quarantined member that still has outdated instances after `reconcile_ms`. Only one member is evicted at a time,
     because each eviction changes the ring."""
-    if not s.role.acting or s.config.care.disallowed is Unreconciled.HOLD:
-        s.fencing.unreconciled.clear()
+    if not s.role.acting or s.config.vms.disallowed is EvictionPolicy.HOLD:
+        s.fencing.cleanup_awaited_since.clear()
         return
     if not s.group.settled or replication.committed(s) < 0:
         return
     late = [node for node in s.group.present if s.group.peers[node].disallowed and outdated(s, node)]
-    s.fencing.unreconciled = {node: s.fencing.unreconciled.get(node, now) for node in late}
-    for node, since in s.fencing.unreconciled.items():
+    s.fencing.cleanup_awaited_since = {node: s.fencing.cleanup_awaited_since.get(node, now) for node in late}
+    for node, since in s.fencing.cleanup_awaited_since.items():
         if now >= since + s.config.timing.reconcile_ms and may_be_ended(s, node) and s.lease.ends is not None:
-            s.fencing.unreconciled[node] = now
+            s.fencing.cleanup_awaited_since[node] = now
             names = ",".join(each.vm.name for each in outdated(s, node))
             s.out.note(NoteCode.KILLED, node=node, vms=names, why="its copies are outdated, and it cannot destroy them")
             s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
@@ -67,4 +67,4 @@ def end(s: FencingScope, now: Instant) -> None:
 
 def deadline(s: FencingScope) -> list[Instant]:
     """Return the cleanup deadline of each member that has outdated instances."""
-    return [Instant(since + s.config.timing.reconcile_ms) for since in s.fencing.unreconciled.values()]
+    return [Instant(since + s.config.timing.reconcile_ms) for since in s.fencing.cleanup_awaited_since.values()]

@@ -65,7 +65,7 @@ class Fencing:
     linked: frozenset[NodeId] = frozenset()
     requested: set[NodeId] = field(default_factory=set)
     """The lost nodes that an operator has asked to fence."""
-    unreconciled: dict[NodeId, Instant] = field(default_factory=dict)
+    cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
 
     @property

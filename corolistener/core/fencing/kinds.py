@@ -3,7 +3,7 @@
 A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also put the
 observation into `Fencing.evidence`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
 
-from corolistener.core.model.config import Care, ProofKind, Timing
+from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known
 
 
@@ -76,12 +76,12 @@ KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), ByS
 """All kinds of proof. If the deadlines of several kinds have passed, the ledger records the kind that is listed first."""
 
 
-def accepted(care: Care, weak: str, incoming: bool = False) -> tuple[ProofKind, ...]:
+def accepted(vms: VmConfig, weak: str, incoming: bool = False) -> tuple[ProofKind, ...]:
     """Return the configured kinds of proof that are valid for a node.
 
     - `weak`: why the node's clock can stop, or ''.
     - `incoming`: True if a VM is moving to the node.
     """
-    stops = bool(weak) and not care.weak_watchdogs
-    listed = (KINDS[kind] for kind in care.proofs)
+    stops = bool(weak) and not vms.weak_watchdogs
+    listed = (KINDS[kind] for kind in vms.proofs)
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))

@@ -22,7 +22,7 @@ def out_of_sight(s: FencingScope) -> tuple[NodeId, ...]:
     return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.here(s, node)))
 
 
-def owed(s: FencingScope) -> tuple[NodeId, ...]:
+def awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that may have VMs that should run. The cluster must still start these VMs elsewhere."""
     ledger = s.replica.ledger
     gone = [node for node in ledger.at if not presence.here(s, node)]
@@ -38,7 +38,7 @@ def count_absence(s: FencingScope, now: Instant) -> None:
         for node in (*out_of_sight(s), *s.fencing.requested, *s.holders.unattended):
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
-            start_grace.wait(s, owed(s), now)
+            start_grace.wait(s, awaiting_recovery(s), now)
 
 
 # -- proofs
@@ -46,7 +46,7 @@ def count_absence(s: FencingScope, now: Instant) -> None:
 
 def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the proofs that exist but are not in the ledger yet."""
-    found, ledger, wanted = [], s.replica.ledger, {*owed(s), *s.fencing.requested}
+    found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
         if node not in s.fencing.gone or ledger.proven(node) is not None:
             continue
@@ -70,15 +70,15 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     """Return the valid kinds of proof for this lost node. If the node has announced nothing, only an operator's confirmation is
     valid."""
     if node not in s.replica.ledger.known:
-        return tuple(kind for kind in s.config.care.proofs if kind is ProofKind.OPERATOR)
-    return kinds.accepted(s.config.care, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
+        return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
+    return kinds.accepted(s.config.vms, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
 
 
 def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once a minute that a lost node's VMs wait for a proof. They cannot be restarted until the proof exists."""
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
-    s.tell(f"owed-{node}", NoteCode.OWED, node=node, vms=vms, minutes=minute)
+    s.tell(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
 
 
 def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:

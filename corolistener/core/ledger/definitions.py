@@ -12,7 +12,7 @@ from corolistener.core.model.vm import Key
 from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadDefinition
 from corolistener.core.protocol.events import Defined, DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Definition, Lacking
+from corolistener.core.protocol.messages import Definition, DefinitionRequest
 from corolistener.core.protocol.outbox import Out, Owner
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
@@ -38,20 +38,20 @@ def key_of(text: Definition) -> Key:
 class DefinitionStore:
     """Tracks which VM definitions this node has stored, and which it must still write or send.
 
-    - `have`: the definitions on the disk.
-    - `spread`: the definitions that were delivered to the group, or that were already on the disk when the daemon started.
+    - `on_disk`: the definitions on the disk.
+    - `replicated`: the definitions that were delivered to the group, or that were already on the disk when the daemon started.
     - `unwritten`: the definitions that are queued for writing. This node sends its own definitions only after writing them.
-    - `untold`: the definitions that must be sent to all members.
+    - `to_multicast`: the definitions that must be sent to all members.
     - `writing`, `reading`: the writes and reads in progress, by ticket.
     - `failed`: the definitions whose write failed, each with the time of the retry.
     - `alone`: the definitions of a failed write. They are retried one by one, because a single text may have caused the
       failure.
     """
 
-    have: set[Key] = field(default_factory=set)
-    spread: set[Key] = field(default_factory=set)
+    on_disk: set[Key] = field(default_factory=set)
+    replicated: set[Key] = field(default_factory=set)
     unwritten: dict[Key, Definition] = field(default_factory=dict)
-    untold: set[Key] = field(default_factory=set)
+    to_multicast: set[Key] = field(default_factory=set)
     on_its_way: set[Key] = field(default_factory=set)
     writing: dict[Ticket, dict[Key, Definition]] = field(default_factory=dict)
     reading: dict[Ticket, Key] = field(default_factory=dict)
@@ -67,14 +67,14 @@ class DefinitionStore:
     def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
         """Return True if `ticket` is a successful write of definitions that this node does not need to send."""
         written = self.writing.get(ticket)
-        return written is not None and outcome.result is Result.DONE and self.untold.isdisjoint(written)
+        return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
 
     def recalled(self, event: DefinitionsListed) -> None:
         """Load the list of definitions on disk. They need not be sent again: they were multicast when they
         were first stored."""
-        self.have |= set(event.definitions)
-        self.missing -= self.have
-        self.spread |= set(event.definitions)
+        self.on_disk |= set(event.definitions)
+        self.missing -= self.on_disk
+        self.replicated |= set(event.definitions)
 
     def defined(self, event: Defined, out: Out) -> None:
         """Store and multicast a VM definition reported by the local hypervisor, if it is new and not too large."""
@@ -86,8 +86,8 @@ class DefinitionStore:
                 out.note(NoteCode.DEFINITION, vm=event.name, why=why)
             return
         self.refused.pop(event.name, None)
-        if key not in self.spread:
-            self.untold.add(key)
+        if key not in self.replicated:
+            self.to_multicast.add(key)
         self._keep(Definition(event.name, event.definition, event.text), out)
 
     def delivered(self, message: Definition, mine: bool, out: Out) -> bool:
@@ -95,23 +95,23 @@ class DefinitionStore:
         key = message.name, message.definition
         if mine:
             self.on_its_way.discard(key)
-        news = key not in self.spread
-        self.spread.add(key)
-        self.untold.discard(key)
+        news = key not in self.replicated
+        self.replicated.add(key)
+        self.to_multicast.discard(key)
         self._keep(message, out)
         return news
 
     def _keep(self, message: Definition, out: Out) -> None:
         key = message.name, message.definition
         self.missing.discard(key)
-        if key not in self.have and not any(key in texts for texts in self.writing.values()):
+        if key not in self.on_disk and not any(key in texts for texts in self.writing.values()):
             self.failed.pop(key, None)
             self.unwritten[key] = message
             self._work(out)
 
     def absent(self, keys: Iterable[Key]) -> set[Key]:
         """Return the definitions in `keys` that are not on the disk, not being written, and not queued for writing."""
-        there = (self.have, self.unwritten, self.failed, *self.writing.values())
+        there = (self.on_disk, self.unwritten, self.failed, *self.writing.values())
         return {key for key in keys if not any(key in some for some in there)}
 
     def named(self, keys: Iterable[Key]) -> None:
@@ -124,22 +124,22 @@ class DefinitionStore:
             return
         together = [key for key in self.unwritten if key not in self.alone] if self.alone else list(self.unwritten)
         keys, most = (together, WRITE_MOST) if together else (list(self.unwritten), 1)
-        own = [] if self.untold.isdisjoint(self.unwritten) else [key for key in keys if key in self.untold]
-        many = (own + [key for key in keys[:most] if key not in self.untold])[:most]
+        own = [] if self.to_multicast.isdisjoint(self.unwritten) else [key for key in keys if key in self.to_multicast]
+        many = (own + [key for key in keys[:most] if key not in self.to_multicast])[:most]
         ticket, texts = out.ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
         self.writing[ticket] = texts
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
-    def lacking(self, message: Lacking, me: NodeId) -> None:
+    def lacking(self, message: DefinitionRequest, me: NodeId) -> None:
         """If the request is addressed to this node, queue the requested definitions that it has on disk for multicast."""
         if message.of == me:
-            self.untold |= self.have & set(message.definitions)
+            self.to_multicast |= self.on_disk & set(message.definitions)
 
     def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, retry_ms: int, out: Out) -> bool:
         """Handle the outcome of writing or reading definitions. Return False if the ticket belongs to another action."""
         if (written := self.writing.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
-                self.have.update(written)
+                self.on_disk.update(written)
                 self.alone.difference_update(written)
                 for name, _ in written:
                     self.refused.pop(name, None)
@@ -152,8 +152,8 @@ class DefinitionStore:
                 self.on_its_way.add(found)
                 out.do(Multicast(Definition(*found, outcome.text)))
             else:
-                self.untold.discard(found)
-                self.have.discard(found)
+                self.to_multicast.discard(found)
+                self.on_disk.discard(found)
                 self.missing.add(found)
                 out.note(NoteCode.DEFINITION, vm=found[0], why=outcome.why or outcome.result.value)
             return True
@@ -171,9 +171,9 @@ class DefinitionStore:
 
     def tell(self, now: Instant, out: Out) -> None:
         """Read the definitions that must be sent, and retry failed writes when they are due."""
-        if not self.untold and not self.failed:
+        if not self.to_multicast and not self.failed:
             return
-        ready = sorted((self.untold & self.have) - self.on_its_way - set(self.reading.values()))
+        ready = sorted((self.to_multicast & self.on_disk) - self.on_its_way - set(self.reading.values()))
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:
             self.reading[ticket := out.ticket(Owner.DEFINITIONS)] = key
             out.do(ReadDefinition(ticket, *key))
@@ -193,11 +193,11 @@ class DefinitionStore:
         missing, self.ask_at = sorted(wanted), Instant(now + ASK_AGAIN_MS)
         turn, self.asked = self.asked, self.asked + 1
         whom = wanted[missing[0]] if turn % 2 == 0 and wanted[missing[0]] in others else others[turn // 2 % len(others)]
-        out.do(Multicast(Lacking(whom, tuple(missing[:ASK_MOST]))))
+        out.do(Multicast(DefinitionRequest(whom, tuple(missing[:ASK_MOST]))))
 
     def lost(self) -> None:
         """Queue all definitions in flight for resending, because their messages were lost."""
-        self.untold |= self.on_its_way
+        self.to_multicast |= self.on_its_way
         self.on_its_way.clear()
 
     def deadline(self) -> list[Instant]:

@@ -70,10 +70,10 @@ def count(s: LedgerScope) -> None:
         return
     version, least = replica.version, replica.committed  # acknowledgements up to this index change nothing
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and same_term(ack, version)]
-    have = set[NodeId]()
+    on_disk = set[NodeId]()
     for index, node in sorted(acks, reverse=True):
-        have.add(node)
-        if enough(s, have):
+        on_disk.add(node)
+        if enough(s, on_disk):
             replica.committed = index
             if index == version.index:
                 replica.sure = frozenset(replica.ledger.known)

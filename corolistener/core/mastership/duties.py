@@ -9,7 +9,7 @@ from enum import Enum
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.config import Timing
 from corolistener.core.protocol.actions import Lock
-from corolistener.core.protocol.events import Found, Outcome, Result
+from corolistener.core.protocol.events import HoldingsFound, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, Ticket
@@ -137,7 +137,7 @@ class Duties:
     relocated_lock: Duty = field(default_factory=lambda: Duty(DutyName.RELOCATED_LOCK))
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
 
-    def adopt(self, found: Found, out: Out) -> None:
+    def adopt(self, found: HoldingsFound, out: Out) -> None:
         """Adopt the duties that the previous daemon process of this boot did not release. Keep them until the election ends.
 
         The service lock is taken after the database and before the service. So a held lock implies that the database was taken.

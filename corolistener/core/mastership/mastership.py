@@ -118,20 +118,22 @@ def here(s: MastershipScope) -> bool:
     return any(since is None or not s.quorum.exclusive for node, since in s.holders.possible.items() if node != s.me)
 
 
-def over(s: MastershipScope, node: NodeId, now: Instant) -> bool:
+def holder_excluded(s: MastershipScope, node: NodeId, now: Instant) -> bool:
     """Return whether a node can no longer run the service: it is unreachable, and a proof exists or the wait is over."""
     since = s.holders.possible[node]
     if since is None:
         return False
-    return proven(s, node) or (s.quorum.exclusive and node not in s.holders.unattended and now >= vacated(s, node, since))
+    return proven(s, node) or (
+        s.quorum.exclusive and node not in s.holders.unattended and now >= holder_deadline(s, node, since)
+    )
 
 
-def vacated(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
+def holder_deadline(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
     """Return the time by which a node that has been unreachable since `since` must have stopped the service.
 
     The wait is the longer of the time that is configured on this node and the time that the unreachable node announced.
     """
-    known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.vacated_ms
+    known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.holder_deadline_ms
     return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
 
 
@@ -141,7 +143,7 @@ def waits(s: MastershipScope) -> list[Instant]:
     remind_ms = proofs.REMIND_MS
     at = [Instant(out[n] + ((s.pace.last_step - out[n]) // remind_ms + 1) * remind_ms) for n in s.holders.unattended & set(out)]
     if s.quorum.exclusive:
-        at += [vacated(s, node, since) for node, since in out.items() if node not in s.holders.unattended]
+        at += [holder_deadline(s, node, since) for node, since in out.items() if node not in s.holders.unattended]
     return at
 
 
@@ -151,9 +153,9 @@ def proven(s: MastershipScope, node: NodeId) -> bool:
     return kept and replication.committed(s) >= s.replica.version.index
 
 
-def cleared(s: MastershipScope, now: Instant) -> bool:
+def no_other_holder(s: MastershipScope, now: Instant) -> bool:
     """Return whether no former master can still run the service."""
-    return all(over(s, node, now) for node in s.holders.possible if node != s.me)
+    return all(holder_excluded(s, node, now) for node in s.holders.possible if node != s.me)
 
 
 def may_act(s: MastershipScope, now: Instant) -> bool:
@@ -215,7 +217,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
-    clear, addressed = cleared(s, now), s.config.cloud is not None
+    clear, addressed = no_other_holder(s, now), s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.maybe:
         s.duties.service.doubt()  # stop the service even if it never started: that also stops the primary database
     planned = _hands_over(s, now)
@@ -256,7 +258,7 @@ def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
         minutes = max(0, now - since) // proofs.REMIND_MS
         s.tell("waits", NoteCode.SERVICE_WAITS_FOR_PROOF, former=",".join(map(str, silent)), minutes=minutes)
     else:
-        left_ms = max(vacated(s, node, now) - now for node in others)
+        left_ms = max(holder_deadline(s, node, now) - now for node in others)
         s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
@@ -294,7 +296,7 @@ def say(s: MastershipScope, now: Instant) -> None:
         s.role.released = s.group.epoch
         s.out.do(Multicast(Released(s.group.epoch)))
     # Readmit returned nodes even while the service start waits for a proof. Otherwise their VMs would stay suspended.
-    ready = s.duties.taken(s.config.cloud is not None) or not cleared(s, now)
+    ready = s.duties.taken(s.config.cloud is not None) or not no_other_holder(s, now)
     if s.role.acting and ready and s.transaction.idle:
         _admit(s)
 
@@ -312,7 +314,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
 
 def _blind(s: MastershipScope) -> bool:
     """Return whether all duties are released, but the ledger has VMs here that this node cannot see without a hypervisor."""
-    return s.duties.nothing_held and not s.config.care.hypervisor and bool(s.replica.ledger.at.get(s.me))
+    return s.duties.nothing_held and not s.config.vms.hypervisor and bool(s.replica.ledger.at.get(s.me))
 
 
 def _believed_to_hold(s: MastershipScope) -> bool:
@@ -352,7 +354,7 @@ def _leave(s: MastershipScope, now: Instant) -> None:
 def forget(s: MastershipScope, now: Instant) -> None:
     """Remove possible holders that can no longer run the service. Only a member of the primary view can know that."""
     if s.quorate and s.standing.epoch == s.group.epoch:
-        for node in [node for node in s.holders.possible if node != s.me and over(s, node, now)]:
+        for node in [node for node in s.holders.possible if node != s.me and holder_excluded(s, node, now)]:
             del s.holders.possible[node]
 
 

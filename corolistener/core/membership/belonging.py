@@ -4,7 +4,7 @@ Rule: safety.md, "Rules that attacks on the running system added", 21. If corosy
 sample, the disk has the real cluster's corosync.conf, settings and ledger, but the ring is not the real cluster's."""
 
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.protocol.events import Running
+from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import NodeId
 
 MEND = "systemctl restart corosync"
@@ -25,7 +25,7 @@ def foreign(s: MembershipScope) -> str:
     return ""
 
 
-def _may_have(s: MembershipScope, runs: Running, address: str) -> bool:
+def _may_have(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
     """Return True if the address matches, or may be changing because corosync has another version of the file.
 
     A distribution's sample file has no version. A cluster that was made from the sample may still have its name and node id.

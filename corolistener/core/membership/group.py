@@ -216,7 +216,7 @@ class Group:
         if sender in self.peers:
             self.peers[sender] = replace(self.peers[sender], file=message.config, running=message.running)
 
-    def vacated(self, sender: NodeId) -> None:
+    def duties_released(self, sender: NodeId) -> None:
         """Record that the sender's daemon has stopped permanently, so that state exchanges no longer wait for its Hello."""
         if sender in self.ring_nodes:
             self.said.pop(sender, None)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.view import NO_RING, RingId
-from corolistener.core.protocol.events import Running
+from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import Instant, NodeId
 
 
@@ -25,10 +25,10 @@ class Recount:
     had: RingId = NO_RING
     until: Instant | None = None
     since: Instant | None = None
-    runs: Running | None = None
+    runs: CorosyncConfigVersion | None = None
     """The configuration that the local corosync reports; None before its first report."""
 
-    def started(self, event: Running) -> None:
+    def started(self, event: CorosyncConfigVersion) -> None:
         """Record the configuration that the local corosync runs with."""
         self.runs = event
 

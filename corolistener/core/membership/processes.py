@@ -4,7 +4,8 @@ CPG reports processes, but the rest of the core deals with nodes. The daemon of 
 Hello. A Hello contains the daemon's process id, so a copy from another process is ignored. On this node, the daemon is this
 process.
 
-- Only messages of daemons are accepted, with two exceptions. `Vacated` (a daemon stopped permanently) is accepted from the
+- Only messages of daemons are accepted, with two exceptions. `DutiesReleased` (a daemon stopped permanently) is accepted from
+  the
   process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of the
   node's processes are passed on, because they show that the node is not silent.
 - `Committed` and `Absent` affect how the next view is formed. If a process sends these messages before its Hello, they are
@@ -29,7 +30,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Departure, Event, GroupChanged, Speaking
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Absent, Committed, Hello, Vacated
+from corolistener.core.protocol.messages import Absent, Committed, DutiesReleased, Hello
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
 
@@ -91,7 +92,7 @@ class Processes:
                 self.early.setdefault((sender, pid), {})[node] = event
                 return ()
             case message:
-                named = isinstance(message, Vacated) and message.pid in (0, pid)
+                named = isinstance(message, DutiesReleased) and message.pid in (0, pid)
                 return (event,) if named or self._daemon(sender) == pid else ()
 
     @property

@@ -190,7 +190,7 @@ def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     pending = dict(s.group.pending)
     if s.group.lose(sender):
         yield from tell_lost(s, (sender,), pending=pending)
-    s.group.vacated(sender)
+    s.group.duties_released(sender)
 
 
 def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
@@ -219,7 +219,7 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     formed = s.group.close_round(now)
     expired, database = s.standing.lease_expired, s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
-        s.out.hello = mine.capacity != s.config.care.capacity
+        s.out.hello = mine.capacity != s.config.vms.capacity
     s.standing.primary_joined = False
     s.lease.next_at = now  # all members send a heartbeat now, which confirms the first lease at once
     yield ViewFormed(formed)

@@ -108,7 +108,7 @@ class Timing:
     grace_ms: int = 2000
     restart_ms: int = 5000
     hello_ms: int = 2000
-    rewrite_ms: int = 10_000
+    transaction_ms: int = 10_000
     rollback_ms: int = 30_000
     retry_first_ms: int = 250
     retry_most_ms: int = 30_000
@@ -139,7 +139,7 @@ class Timing:
         return self.lease_ms * 3 // 4
 
     @property
-    def vacated_ms(self) -> int:
+    def holder_deadline_ms(self) -> int:
         """How long a former master needs, at most, to release the service after contact with it was lost."""
         return self.lease_ms + self.grace_ms
 
@@ -153,7 +153,7 @@ class OnShutdown(Enum):
     """The node stays until its VMs are gone, or until it is asked to leave a second time."""
 
 
-class Unreconciled(Enum):
+class EvictionPolicy(Enum):
     """What happens to a quarantined member that does not destroy its outdated instances (safety.md, "The argument", 6)."""
 
     KILL = "kill"
@@ -173,7 +173,7 @@ class ProofKind(OpenEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Care:
+class VmConfig:
     """The settings for running VMs and for fencing on this node.
 
     - `hypervisor`: True if the node has a hypervisor.
@@ -191,7 +191,7 @@ class Care:
     agents: tuple[NodeId, ...] = ()
     parallel_starts: int = 4
     on_shutdown: OnShutdown = OnShutdown.MIGRATE
-    disallowed: Unreconciled = Unreconciled.KILL
+    disallowed: EvictionPolicy = EvictionPolicy.KILL
     weak: str = ""
     weak_watchdogs: bool = False
 
@@ -214,7 +214,7 @@ class Config:
     cloud: CloudAddress | None = None
     on_takeover: OnTakeover = OnTakeover.SWAP
     database: bool = False
-    care: Care = Care()
+    vms: VmConfig = VmConfig()
     relied_on: tuple[tuple[str, str], ...] = ()
     """Names and values of the settings that other members rely on. Settings with their default value may be missing."""
     serving: Serving = Serving()

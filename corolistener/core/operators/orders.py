@@ -301,7 +301,7 @@ def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
     if node in s.group.peers or node in s.group.ring_nodes:
         raise Refusal("member", f"node {node} is here: only a node that is lost is fenced")
-    if node not in s.config.care.agents:
+    if node not in s.config.vms.agents:
         raise Refusal("no-agent", f"no fence agent is configured for node {node}")
     if node not in s.replica.ledger.known:
         raise Refusal("unknown-node", f"node {node} never was part of this cluster's quorum")

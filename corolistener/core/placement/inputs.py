@@ -14,7 +14,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement import planner
 from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
-from corolistener.core.placement.planner import Owed, Placement, Plan
+from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
 from corolistener.ids import NodeId, VmName
 
@@ -71,7 +71,7 @@ def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId]
     """
     stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
     vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
-    bound = tuple(Owed(row.vm, (_stays(stay[row.vm.name]),), (row.vm.name,)) for row in rows if row.vm.name in stay)
+    bound = tuple(Unplaced(row.vm, (_stays(stay[row.vm.name]),), (row.vm.name,)) for row in rows if row.vm.name in stay)
     if not vms:
         return Plan((), bound)
     planned = planner.plan(takers(s, without), occupied(s, vms.keys()), [vms[name] for name in sorted(vms)])

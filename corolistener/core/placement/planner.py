@@ -54,7 +54,7 @@ class Placement:
 
 
 @dataclass(frozen=True, slots=True)
-class Owed:
+class Unplaced:
     """A VM that does not fit on any node.
 
     - `unit`: the VMs that must be placed together, including this VM.
@@ -71,7 +71,7 @@ class Plan:
     """The result of planning. Each lost VM appears once, in `placements` or in `owed`, in the order of the decisions."""
 
     placements: tuple[Placement, ...]
-    owed: tuple[Owed, ...]
+    owed: tuple[Unplaced, ...]
 
 
 def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable[Vm]) -> Plan:
@@ -97,11 +97,11 @@ def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable
     account = Account(nodes)
     account.hold(there)
     placements: list[Placement] = []
-    owed: list[Owed] = []
+    owed: list[Unplaced] = []
     for unit in sorted((account.unit(part) for part in parts(vms)), key=_urgency):
         room, refusals = account.place(unit)
         if room is None:
-            owed += (Owed(vm, refusals, unit.names) for vm in unit.vms)
+            owed += (Unplaced(vm, refusals, unit.names) for vm in unit.vms)
             continue
         choice = Choice.TOGETHER if unit.joined else Choice.FREEST
         grounds = Grounds(choice, unit.names, unit.joined, room.memory_kib, refusals)

@@ -141,7 +141,7 @@ class Finished:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class HoldingsFound:
     """The duties still held from an earlier daemon process of the same boot. Sent once, before all other events."""
 
     address: bool = False
@@ -152,7 +152,7 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class CorosyncConfigVersion:
     """The configuration of the local corosync. Sent after connecting (before the first ring) and after every reload.
 
     The fields are corosync's config_version, cluster name and node id, and this node's addresses in corosync's nodelist. An
@@ -369,9 +369,9 @@ Event = (
     | SendingLost
     | Speaking
     | Finished
-    | Found
+    | HoldingsFound
     | Probed
-    | Running
+    | CorosyncConfigVersion
     | AddressGone
     | AddressAppeared
     | DeviceCame

@@ -129,7 +129,7 @@ class Released:
 
 
 @dataclass(frozen=True, slots=True)
-class Vacated:
+class DutiesReleased:
     """The daemon on the sending node has stopped permanently, and the node's cloud IP, locks and service are released. Its VMs
     may still run. A small program sends this message, not a daemon. `pid` is that program's process id; 0 in older versions."""
 
@@ -245,7 +245,7 @@ class Definition:
 
 
 @dataclass(frozen=True, slots=True)
-class Lacking:
+class DefinitionRequest:
     """The sender needs the definitions of these VMs. `of`: the node that should send them."""
 
     of: NodeId
@@ -285,7 +285,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ConfigRequest:
     """The sender needs the text of the corosync.conf `config`. `of`: the node that should send the text."""
 
     config: ConfigId
@@ -293,7 +293,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Text:
+class ConfigContent:
     """The content of a corosync.conf."""
 
     config: ConfigId
@@ -344,7 +344,7 @@ Message = (
     Hello
     | Heartbeat
     | Released
-    | Vacated
+    | DutiesReleased
     | Able
     | Absent
     | Farewell
@@ -359,11 +359,11 @@ Message = (
     | Ordered
     | Granted
     | Definition
-    | Lacking
+    | DefinitionRequest
     | Refused
     | Offer
-    | Wanted
-    | Text
+    | ConfigRequest
+    | ConfigContent
     | Stored
     | Unstored
     | Committed

@@ -22,7 +22,7 @@ class Reason(Enum):
     PLACED = "placed"
     MOVED = "placed-elsewhere"
     OUTDATED = "older-generation"
-    STRAY = "started-by-hand"
+    ROGUE = "started-by-hand"
     ORDERED = "ordered"
     IN_DOUBT = "in-doubt"
     WORTHLESS = "may-run-elsewhere"

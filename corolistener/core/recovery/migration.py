@@ -266,7 +266,10 @@ def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
     s.tell(
-        f"vm-{row.vm.name}", NoteCode.VM_OWED, vm=row.vm.name, why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}"
+        f"vm-{row.vm.name}",
+        NoteCode.VM_NO_ROOM,
+        vm=row.vm.name,
+        why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}",
     )
     if row.vm.name not in s.planning.retry_at:
         s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)

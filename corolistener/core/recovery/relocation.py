@@ -82,7 +82,7 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
         return {}
     planned = inputs.choose(s, owed_vms.values())
     for each in planned.owed:
-        s.tell(f"vm-{each.vm.name}", NoteCode.VM_OWED, vm=each.vm.name, why=inputs.shown(each.refusals))
+        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.shown(each.refusals))
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]

@@ -42,7 +42,7 @@ class LedgerStatus:
 
     - `stored`: the version on this node's disk, which survives a power loss.
     - `open`: True if the members of the view agree on the ledger.
-    - `stable`: True if a majority has stored the whole ledger on disk.
+    - `committed`: True if a majority has stored the whole ledger on disk.
     - `doubt`: why this replica cannot be trusted to show what was committed, or ''.
     - `waits`: why the members must not open the ledger now, or ''.
     - `owner`: the cluster that the ledger belongs to.
@@ -51,7 +51,7 @@ class LedgerStatus:
     version: Version
     stored: Version
     open: bool
-    stable: bool
+    committed: bool
     placements: int
     doubt: str = ""
     waits: str = ""
@@ -155,11 +155,11 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         duties=tuple((duty.name.value, duty.had) for duty in s.duties.all()),
         rewriting=s.transaction.stage.value,
         waits_for=()
-        if not s.role.acting or mastership.cleared(s, now)
+        if not s.role.acting or mastership.no_other_holder(s, now)
         else tuple(sorted(n for n in s.holders.possible if n != s.me)),
         bad_messages=sum(s.bad.values()),
         ledger=_ledger(s),
-        owed=tuple(_debt(s, node, now) for node in sorted({*proofs.owed(s), *agents.resisting(s)})),
+        owed=tuple(_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *agents.resisting(s)})),
         proven=tuple((node, proof.kind.value) for node, proof in sorted(s.replica.ledger.proofs.items())),
         panic=s.replica.ledger.panic,
         foreign=belonging.foreign(s),
@@ -211,7 +211,7 @@ def _ledger(s: StatusScope) -> LedgerStatus:
         version=replica.version,
         stored=replica.stored,
         open=replica.open,
-        stable=replication.committed(s) >= replica.version.index,
+        committed=replication.committed(s) >= replica.version.index,
         placements=len(replica.ledger.placements),
         doubt=replica.doubt,
         owner=replica.ledger.cluster,
@@ -224,6 +224,6 @@ def _ledger(s: StatusScope) -> LedgerStatus:
 def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     proof = s.replica.ledger.proven(node)
     vms = sum(row.on for row in s.replica.ledger.on(node))
-    waits = ProofKind.AGENT in s.config.care.proofs and proof is None and node not in s.fencing.requested
+    waits = ProofKind.AGENT in s.config.vms.proofs and proof is None and node not in s.fencing.requested
     left_ms = start_grace.left_ms(s, node, now) if waits else 0
     return Debt(node, vms, proof.kind.value if proof is not None else "", left_ms, agents.last_words(s, node))

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.fencing import eviction
-from corolistener.core.model.config import ConfigId, NodeEntry, OnShutdown, Unreconciled
+from corolistener.core.model.config import ConfigId, EvictionPolicy, NodeEntry, OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.view import Arrival
 from corolistener.core.status.scope import StatusScope
@@ -120,7 +120,7 @@ def _awaits(s: StatusScope, node: NodeId) -> str:
         return "recover"
     if not eviction.outdated(s, node):
         return "verdict"
-    evicted = s.config.care.disallowed is Unreconciled.KILL and eviction.may_be_ended(s, node)
+    evicted = s.config.vms.disallowed is EvictionPolicy.KILL and eviction.may_be_ended(s, node)
     return "eviction" if evicted else "operator"
 
 
@@ -134,7 +134,7 @@ def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
 
     `drain` is True if there is time to move VMs to other nodes.
     """
-    movable = s.quorum.quorate and s.replica.ledger.panic is None and s.config.care.on_shutdown is not OnShutdown.REFUSE
+    movable = s.quorum.quorate and s.replica.ledger.panic is None and s.config.vms.on_shutdown is not OnShutdown.REFUSE
     if drain and movable:
         return []
     here = {name for name, each in s.instances.vms.items() if each.state is not None and not (each.foreign or each.rogue)}

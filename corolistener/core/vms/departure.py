@@ -25,7 +25,7 @@ def asked(s: VmsScope, now: Instant) -> None:
         return
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now
-        s.out.note(NoteCode.EMPTYING, how=s.config.care.on_shutdown.value)
+        s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
     else:
         s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
 
@@ -37,7 +37,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
     if empty(s, now) and not needed(s, now):
         s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
         return
-    maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.care.on_shutdown is OnShutdown.MIGRATE
+    maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
     if now >= s.departure.ask_at and (maintenance is None or (drain and not maintenance.drained)):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
         s.out.do(Multicast(Ordered(0, MaintenanceOrder(s.me, drain=drain, leaving=True), f"node {s.me}")))
@@ -49,7 +49,7 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
     moving = member_reports.incoming(s, s.me) or _handing_over(s, now)
     some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
-    return some and s.config.care.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
+    return some and s.config.vms.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
 
 
 def _handing_over(s: VmsScope, now: Instant) -> bool:
@@ -66,7 +66,7 @@ def empty(s: VmsScope, now: Instant) -> bool:
     """Return True if there are no VMs to wait for, or after a timeout. The node then suspends the remaining VMs and leaves."""
     assert s.departure.emptying is not None
     over = now >= s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
-    return (over and s.config.care.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
+    return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
 
 
 def told_at_rest(s: VmsScope) -> bool:
@@ -75,7 +75,7 @@ def told_at_rest(s: VmsScope) -> bool:
     A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
     """
     told, rows = s.instances.told, s.replica.ledger
-    if not s.config.care.hypervisor or s.me not in s.group.peers or not s.group.joined:
+    if not s.config.vms.hypervisor or s.me not in s.group.peers or not s.group.joined:
         return True
     foreign = {name for name, instance in s.instances.vms.items() if instance.foreign}
     states = [each.state for each in told.instances if rows.row_of(each.vm) or each.vm.name not in foreign] if told else []

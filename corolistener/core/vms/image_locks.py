@@ -17,7 +17,7 @@ def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
 
 def leaves_locks(s: VmsScope) -> bool:
     """Return True if this node must still destroy an instance before it sends `Farewell`."""
-    return s.config.care.hypervisor and any(_would_lock(s, name, instance) for name, instance in s.instances.vms.items())
+    return s.config.vms.hypervisor and any(_would_lock(s, name, instance) for name, instance in s.instances.vms.items())
 
 
 def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:

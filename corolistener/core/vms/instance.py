@@ -63,7 +63,7 @@ class Instance:
     - `ended_at`: when the instance disappeared, while the cause is unknown. `ended_running` is True if it was running then.
     - `assumed`: True if the last termination was counted as a crash only because no cause was reported in time.
     - `crashes`: the number of crashes since `crashed_at`.
-    - `crash_untold`, `pause_untold`: True if the last crash, or the last pause, is not logged yet.
+    - `crash_unreported`, `pause_unreported`: True if the last crash, or the last pause, is not logged yet.
     - `why`: why the last operation failed.
     - `exhausted`: the generation in which this node promises not to retry, so that the master may place the VM elsewhere.
 
@@ -85,7 +85,7 @@ class Instance:
     - `tried`: the generation and the destination of the last attempted move.
     - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
-    - `spared_until`: when the incoming instance of a failed migration is destroyed, unless it is seen running before.
+    - `grace_until`: when the incoming instance of a failed migration is destroyed, unless it is seen running before.
 
     Adoption:
     - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
@@ -119,14 +119,14 @@ class Instance:
     stuck: str = ""
     unmoved: str = ""
     immovable: str = ""
-    spared_until: Instant | None = None
+    grace_until: Instant | None = None
     unmanaged: str = ""
     let_go: bool = False
     foreign: bool = False
     ended_at: Instant | None = None
     ended_running: bool = False
     assumed: bool = False
-    crash_untold: bool = False
+    crash_unreported: bool = False
     pause: Pause = Pause.OTHER
     labelled: bool = False
     ours: bool = False
@@ -136,7 +136,7 @@ class Instance:
     paused_at: Instant = Instant(0)
     again_at: Instant = Instant(0)
     elsewhere: int = 0
-    pause_untold: bool = False
+    pause_unreported: bool = False
     marks: int = 0
     unheard: bool = False
     fresh: int = 0
@@ -307,7 +307,7 @@ class Instance:
         if not self.crashes or now >= self.crashed_at + CRASHES_MS:
             self.crashes, self.crashed_at = 0, now
         self.crashes += 1
-        self.why, self.crash_untold = "it crashed", True
+        self.why, self.crash_unreported = "it crashed", True
         self.retry_at = self.again_at = Instant(now + (timing.pause_ms(self.crashes + 1) if self.crashes > 1 else 0))
         self.failures, self.operation = max(self.failures, 1), Operation.START
 

@@ -98,7 +98,7 @@ class Instances:
         self,
         seen: tuple[ObservedInstance, ...],
         now: Instant,
-        spread: Container[Key] = (),
+        replicated: Container[Key] = (),
         coming: Container[VmName] = (),
         steady: bool = False,
         timing: Timing = TIMING,
@@ -117,14 +117,14 @@ class Instances:
             instance = self.vms[name]
             instance.vanished(instance.foreign or instance.ends_by_us(now), now)
         for each in seen:
-            self.seen(each, spread, coming, steady, now, timing)
+            self.seen(each, replicated, coming, steady, now, timing)
             if first and each.ending:
                 self.vms[each.vm.name].former = Instant(now + SHUT_DOWN_MS)
 
     def seen(
         self,
         observed: ObservedInstance,
-        spread: Container[Key] = (),
+        replicated: Container[Key] = (),
         coming: Container[VmName] = (),
         steady: bool = False,
         now: Instant = NEVER,
@@ -132,7 +132,7 @@ class Instances:
     ) -> None:
         """Record the hypervisor's report on one instance.
 
-        - `spread`: the definitions that every member has received.
+        - `replicated`: the definitions that every member has received.
         - `coming`: the VMs that are moving to this node.
         - `steady`: True if this node has no reason to suspend its VMs.
         """
@@ -151,7 +151,7 @@ class Instances:
         pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
         fresh = was is None or instance.arriving
         instance.arriving = fresh and observed.vm.name in coming and observed.state is VmState.SUSPENDED
-        if (observed.vm.name, observed.vm.definition) in spread:
+        if (observed.vm.name, observed.vm.definition) in replicated:
             instance.definition = observed.vm.definition
         instance.ended_at, instance.assumed = None, False
         if observed.state is VmState.RUNNING:
@@ -185,7 +185,7 @@ class Instances:
         instance.ended_at, instance.assumed = None, False
         instance.gone()
 
-    def spread(self, key: Key) -> None:
+    def replicated(self, key: Key) -> None:
         """Record that every member has received this definition."""
         instance = self.vms.get(key[0])
         if instance is not None and instance.vm.definition == key[1] != instance.definition:

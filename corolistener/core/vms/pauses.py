@@ -44,7 +44,7 @@ def noticed(
     instance.pause = observed.pause
     if instance.pause is Pause.CALL and _users(instance, was, had, steady and seen):
         instance.pause = Pause.USER
-        instance.pause_untold = had is not Pause.USER
+        instance.pause_unreported = had is not Pause.USER
     if instance.pause is Pause.USER and instance.woken:
         instance.pause = Pause.CALL
     if _new_failure(instance, was, had):
@@ -71,7 +71,7 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
     if now >= instance.paused_at + HOLD_MS:
         instance.pauses = 0
     instance.pauses, instance.paused_at = instance.pauses + 1, now
-    instance.pause_untold = instance.pause is not Pause.PANICKED  # a guest kernel panic is logged as a crash
+    instance.pause_unreported = instance.pause is not Pause.PANICKED  # a guest kernel panic is logged as a crash
     if instance.pause is Pause.PANICKED:
         instance.crashed(now, timing)
     else:

@@ -71,12 +71,12 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
     match event:
         case Listed(observed, defined, saved):
             rogues.listed(s, defined, saved)
-            s.instances.listed(observed, now, s.definitions.spread, coming, steady, s.config.timing)
+            s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
                 s.instances.gone(name, by_user, now, s.config.timing)
             else:
-                s.instances.seen(observed, s.definitions.spread, coming, steady, now, s.config.timing)
+                s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
         case HypervisorLost():
             s.instances.lost()
         case DefinitionSeen(name, uuid, memory):
@@ -102,7 +102,7 @@ def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
 def reconcile(s: VmsScope, now: Instant) -> None:
     """Reconcile each instance with its target: send the next operation, if there is one, to the lane of the VM."""
     instances = s.instances
-    if not s.config.care.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
+    if not s.config.vms.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
         return
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     ready = admission.admitted(s, upto)
@@ -116,7 +116,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         s.group.settled,
         s.mode,
         stopping(s, now),
-        len(s.definitions.have),
+        len(s.definitions.on_disk),
         abandoned(s, now),
         s.instances.taken_in,
         unlisted.over(s, now),
@@ -243,7 +243,7 @@ def least_ms(s: VmsScope) -> int | None:
     Return None if no proof by timeout is possible.
     """
     since = replace(admission.announced(s), lease_ms=0)
-    waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.care.proofs]
+    waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.vms.proofs]
     return min((each for each in waits if each is not None), default=None)
 
 
@@ -254,7 +254,7 @@ def _due(instances: Instances) -> list[Instant]:
     ends = [instance.ended_at for instance in instances.vms.values()]
     at += [Instant(each + CAUSE_MS) for each in ends if each is not None]
     at += [each for instance in instances.vms.values() for each in pauses.due(instance)]
-    at += [instance.spared_until for instance in instances.vms.values() if instance.spared_until is not None]
+    at += [instance.grace_until for instance in instances.vms.values() if instance.grace_until is not None]
     return at + [Instant(each + SHUT_DOWN_MS) for each in asked if each is not None]
 
 
@@ -307,7 +307,7 @@ def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | 
 
 def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
     if instance.rogue or s.mode is Mode.LEAVING:
-        return Reason.STRAY if instance.rogue else Reason.LEAVING
+        return Reason.ROGUE if instance.rogue else Reason.LEAVING
     if s.instances.since is not None or s.instances.held:
         return s.why_not
     return Reason.MOVED if row is not None and s.me not in row.holders else Reason.IN_DOUBT
@@ -343,7 +343,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
 
 def say(s: VmsScope, now: Instant) -> None:
     """Send the inventory to the other members if it has changed."""
-    if not s.config.care.hypervisor or not s.group.settled or s.me not in s.group.peers:
+    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers:
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
     named = unlisted.named(s)
@@ -371,7 +371,7 @@ def _overtaken(s: VmsScope, told: Inventory) -> bool:
 
 def stopping(s: VmsScope, now: Instant) -> bool:
     """Return True if this leaving node must shut down its VMs: the settings require that, or the VMs cannot move in time."""
-    how = s.config.care.on_shutdown
+    how = s.config.vms.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
         return False
     return how is OnShutdown.STOP or now >= s.departure.emptying + EMPTYING_MS or nobody_takes(s)

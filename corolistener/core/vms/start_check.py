@@ -10,7 +10,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 
-def objection(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
+def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
     """Return the reason why this VM must not be started here now, or '' if it may be started.
 
     - `uuid`: identifies the VM. If it is '', the VM is looked up by name.

@@ -20,7 +20,7 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
     retried = {name for name in ready if instances[name].failures or instances[name].crashes}
     # VMs of other nodes matter only if VMs have different start orders.
     idle, busy = _not_running(s, rows if s.replica.ledger.ordered else mine)
-    chosen = planner.due(idle, busy, s.config.care.parallel_starts)
+    chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
 
 
@@ -60,7 +60,7 @@ def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | Non
 
 def _defined(s: VmsScope, row: Placed) -> bool:
     """Return True if this node has the VM's definition, which the hypervisor needs to start the VM."""
-    return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.have
+    return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.on_disk
 
 
 def _wanted(row: Placed) -> bool:

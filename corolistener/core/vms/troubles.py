@@ -20,11 +20,11 @@ def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Check two timeouts: the wait for the cause of a VM's stop, and recovery after a pause. Log new crashes and pauses."""
     if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
         s.instances.turn += 1
-    if instance.crash_untold:
-        instance.crash_untold = False
+    if instance.crash_unreported:
+        instance.crash_unreported = False
         s.out.note(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.crashes)
-    if instance.pause_untold:
-        instance.pause_untold = False
+    if instance.pause_unreported:
+        instance.pause_unreported = False
         if instance.pause is Pause.USER:
             s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why="its user has suspended it")
         elif instance.pauses & (instance.pauses - 1) == 0:
@@ -38,7 +38,7 @@ def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """
     if instance.elsewhere == row.generation or instance.state is not VmState.SUSPENDED or instance.pause not in TROUBLES:
         return False
-    capacity = s.config.care.capacity
+    capacity = s.config.vms.capacity
     reached = capacity is not None and instance.vm.storages <= capacity.storages
     return instance.pauses >= (PAUSES_MOST if reached else PAUSES_MOST_UNREACHED)
 
@@ -79,10 +79,10 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
     """Return `target`, but delay destroying the instance of an incoming migration, because the migration may have completed."""
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
-        instance.spared_until = None
+        instance.grace_until = None
         return target
-    instance.spared_until = instance.spared_until or Instant(now + LATE_REPORT_MS)
-    return Target.KEEP if now < instance.spared_until else target
+    instance.grace_until = instance.grace_until or Instant(now + LATE_REPORT_MS)
+    return Target.KEEP if now < instance.grace_until else target
 
 
 def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:

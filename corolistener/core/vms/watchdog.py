@@ -40,7 +40,7 @@ def suspended(s: VmsScope) -> bool:
 
     On a node without a hypervisor, that is certain only if the ledger places no VM on the node.
     """
-    return s.instances.quiet if s.config.care.hypervisor else not s.replica.ledger.at.get(s.me)
+    return s.instances.quiet if s.config.vms.hypervisor else not s.replica.ledger.at.get(s.me)
 
 
 def spared(s: VmsScope, now: Instant) -> bool:

@@ -157,7 +157,7 @@ def test_another_vm_of_the_same_name_is_left_alone(stage: Libvirt) -> None:
             await stage.resume(vm)
             await stage.see(vm, RUNNING, 1)
             other = "11111111-2222-3333-4444-555555555555"
-            assert (await stage.do(SuspendVm(stage.ticket(), vm.name, Reason.STRAY, other))).facts == (("absent", "yes"),)
+            assert (await stage.do(SuspendVm(stage.ticket(), vm.name, Reason.ROGUE, other))).facts == (("absent", "yes"),)
             assert (await stage.do(StopVm(stage.ticket(), vm.name, Reason.MOVED, other))).facts == (("absent", "yes"),)
             for action in (
                 ShutDownVm(stage.ticket(), vm.name, Reason.LEAVING, other),
