@@ -24,6 +24,14 @@ class Heap:
     def after(self, delay: int, call: Call) -> None:
         self.at(self.now + delay, call)
 
+    def fail(self, error: Exception) -> None:
+        """Make `run` raise this error before more time passes."""
+
+        def call() -> None:
+            raise error
+
+        self.after(0, call)
+
     def run(self, until: int) -> None:
         """Advance the simulated time, and run all callbacks that are due up to and including `until`."""
         while self._calls and self._calls[0][0] <= until:

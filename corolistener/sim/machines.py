@@ -31,6 +31,7 @@ from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
 from corolistener.sim import conffile
 from corolistener.sim.conffile import Disk
+from corolistener.sim.heap import Heap
 from corolistener.sim.memory import Memory
 
 
@@ -224,8 +225,13 @@ Begin = Callable[[TicketedAction, Finish], Cancel]
 class Port:
     """Connects one lane of actions to the simulator, which determines the duration and the outcome of each action."""
 
-    def __init__(self, begin: Begin) -> None:
-        self._begin = begin
+    def __init__(self, begin: Begin, heap: Heap) -> None:
+        self._begin, self._heap = begin, heap
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        return self._begin(action, finish)
+        """Begin the action. An error is raised again outside the lane, which would only report a failed action."""
+        try:
+            return self._begin(action, finish)
+        except Exception as error:
+            self._heap.fail(error)
+            raise

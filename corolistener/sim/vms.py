@@ -179,7 +179,7 @@ class Estate:
         return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
 
     def ports(self, daemon: "Daemon") -> dict[Family, Effect]:
-        return {family: Port(partial(self._begin, daemon)) for family in VM_FAMILIES}
+        return {family: Port(partial(self._begin, daemon), self.world.heap) for family in VM_FAMILIES}
 
     def daemon_started(self, daemon: "Daemon") -> None:
         node = self.nodes[daemon.machine.id]
@@ -254,6 +254,8 @@ class Estate:
         vm, hypervisor, row = self.users.vms[name], self.nodes[node].hypervisor, self.newest().placements.get(name)
         if not self.world.machines[node].powered or not hypervisor.answers or not vm.storages <= hypervisor.storages:
             return
+        if name in hypervisor.instances and hypervisor.instances[name].arriving:
+            return  # libvirt refuses: the domain is already active
         rogue = any(each.hypervisor.instances.get(name) for other, each in self.nodes.items() if other != node)
         rogue = rogue or (row is not None and node not in row.holders)
         if rogue:

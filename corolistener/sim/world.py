@@ -104,7 +104,7 @@ class Daemon:
         self.config = Config(
             machine.id, boot, incarnation, cluster, options.timing, options.cloud, options.on_takeover, options.database
         )
-        ports: dict[Family, Effect] = {family: Port(self._begin) for family in FAMILIES}
+        ports: dict[Family, Effect] = {family: Port(self._begin, world.heap) for family in FAMILIES}
         serves = world.serving.get(machine.id, options.serving)
         self.config = replace(self.config, serving=serves, pid=int(incarnation[4:]), protocol=machine.protocol)
         if world.estate is not None:

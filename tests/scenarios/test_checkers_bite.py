@@ -12,6 +12,7 @@ from corolistener.core.membership import view_changes
 from corolistener.core.membership.lease import Lease
 from corolistener.core.model.quorum import Quorum
 from corolistener.sim.seeds import draw, play
+from corolistener.sim.service_checkers import ServiceChecker
 
 SEEDS_MOST = 400
 
@@ -51,3 +52,10 @@ def test_caught(sabotage: str, monkeypatch: pytest.MonkeyPatch) -> None:
             print(f"seed {seed}: {violation.splitlines()[0][:150]}")
             return
     pytest.fail(f"not caught by {SEEDS_MOST} seeds")
+
+
+def test_a_violation_at_the_start_of_an_action_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A lane turns an exception of its effect into a failed action. That once hid every unsafe start of the service."""
+    findings = iter(["the service runs twice"])
+    monkeypatch.setattr(ServiceChecker, "before", lambda self, node: next(findings, None))
+    assert "the service runs twice" in (play(draw(1)).violation or "")
