@@ -5,9 +5,8 @@ Hello. A Hello contains the daemon's process id, so a copy from another process 
 process.
 
 - Only messages of daemons are accepted, with two exceptions. `DutiesReleased` (a daemon stopped permanently) is accepted from
-  the
-  process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of the
-  node's processes are passed on, because they show that the node is not silent.
+  the process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of
+  the node's processes are passed on, because they show that the node is not silent.
 - `Committed` and `Absent` affect how the next view is formed. If a process sends these messages before its Hello, they are
   buffered until the Hello identifies the process as the daemon. They must not be lost: the other members of the former view
   have already applied them, and all members of the next view must agree on files and members. A buffered `Absent` is dropped if
