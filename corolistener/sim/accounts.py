@@ -4,9 +4,10 @@ A checker that reused the core's planner or majority calculation would miss the 
 refuses every placement would make every stopped VM look correct.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Set
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from statistics import mode
+from typing import TYPE_CHECKING, NamedTuple
 
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
@@ -22,43 +23,67 @@ CPU_OVERCOMMIT = 16
 """Virtual CPUs per real CPU, as in the default settings."""
 
 
-def votes(world: "World", nodes: Collection[NodeId]) -> int:
-    """Return the total votes of these nodes according to the initial corosync.conf."""
-    return _votes(world.options.quorum, nodes)
+class Voters(NamedTuple):
+    """A nodelist and its votes.
+
+    - `unequal`: (node, votes) for each node that does not have exactly one vote.
+    - `device`: the votes of the quorum device.
+    """
+
+    nodes: frozenset[NodeId]
+    unequal: frozenset[tuple[NodeId, int]]
+    device: int
+
+    def votes(self, nodes: Collection[NodeId]) -> int:
+        """Return the total votes of these nodes."""
+        return len(nodes) + sum(votes - 1 for node, votes in self.unequal if node in nodes) if self.unequal else len(nodes)
+
+    def majority(self, nodes: Collection[NodeId], among: Set[NodeId]) -> bool:
+        """Return whether `nodes` have more than half of the votes of `among`. The quorum device does not count."""
+        return 2 * self.votes(among & set(nodes)) > self.votes(among)
 
 
-def _votes(options: QuorumOptions, nodes: Collection[NodeId]) -> int:
-    return sum(options.votes[node - 1] for node in nodes) if options.votes else len(nodes)
-
-
-def voters(world: "World") -> frozenset[NodeId]:
-    """Return the nodes listed in the newest corosync.conf on any disk."""
-    return _newest(tuple(machine.disk.text for machine in world.machines.values())).intersection(world.machines)
+def voters(world: "World") -> Voters:
+    """Return the nodes and votes of the newest corosync.conf on any disk."""
+    texts = tuple(machine.disk.text for machine in world.machines.values())
+    return _newest(texts, tuple(world.machines), world.options.quorum)
 
 
 @lru_cache(maxsize=512)
-def _newest(texts: tuple[bytes, ...]) -> frozenset[NodeId]:
-    files = [cluster_of(text) for text in set(texts)]
-    newest = max(file.id.version for file in files)
-    return frozenset(entry.id for file in files if file.id.version == newest for entry in file.nodes)
+def _newest(texts: tuple[bytes, ...], machines: tuple[NodeId, ...], initial: QuorumOptions) -> Voters:
+    version = max(cluster_of(text).id.version for text in texts)
+    newest = [_listed(text, initial) for text in texts if cluster_of(text).id.version == version]
+    nodes = frozenset(machines) & frozenset[NodeId]().union(*(each.nodes for each in set(newest)))
+    return mode(newest)._replace(nodes=nodes)  # files of one version can differ: the most common votes count
 
 
 @lru_cache(maxsize=512)
-def _listed(text: bytes) -> frozenset[NodeId]:
-    return frozenset(entry.id for entry in cluster_of(text).nodes)
+def _listed(text: bytes, initial: QuorumOptions) -> Voters:
+    """Return the nodes and votes of one file. A node that is not listed keeps its initial votes."""
+    listed = {entry.id: entry.votes for entry in cluster_of(text).nodes}
+    every = {NodeId(node): votes for node, votes in enumerate(initial.votes, 1)} | listed
+    return Voters(frozenset(listed), frozenset((node, votes) for node, votes in every.items() if votes != 1), initial.device)
+
+
+@lru_cache(maxsize=512)
+def _valid(newest: Voters, own: Voters) -> Voters:
+    """Return `own` if its votes differ from the newest by at most one, so that their majorities overlap. Otherwise, return
+    the nodes of `own` with the newest votes."""
+    apart = sum(abs(newest.votes([node]) - own.votes([node])) for node in newest.nodes)
+    return own if apart <= 1 else own._replace(unequal=newest.unequal)
 
 
 def kept(world: "World", nodes: Collection[NodeId]) -> bool:
     """Return whether these nodes have more than half of all nodes' votes."""
     every = voters(world)
-    return 2 * votes(world, every & set(nodes)) > votes(world, every)
+    return every.majority(nodes, every.nodes)
 
 
 def irreplaceable(world: "World", nodes: Collection[NodeId]) -> bool:
     """Return whether `nodes` have a majority of the votes of all nodes that are recorded in any ledger. If so, the rest of the
     cluster cannot continue without `nodes`."""
     known = {node for machine in world.machines.values() for node in machine.memory.ledger.known}
-    return 2 * votes(world, known & set(nodes)) > votes(world, known)
+    return voters(world).majority(nodes, known)
 
 
 def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
@@ -68,28 +93,24 @@ def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
     - the nodes recorded in the newest ledger on `disks`;
     - the same nodes plus the nodelist of one corosync.conf, which can be the file of `asked` or of any node in `disks`.
 
-    A stricter rule would report false violations while the nodelist changes.
+    The votes are those of that file, unless they differ from the newest votes by more than one. A stricter rule would report
+    false violations while the nodelist or the votes change.
     """
     if not disks:
         return False
     known = set(max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger.known)
-    lists = [known | _listed(world.machines[node].disk.text) for node in (asked, *disks)]
-    alone = 2 * votes(world, known & set(disks)) > votes(world, known)
-    return alone and any(2 * votes(world, each & set(disks)) > votes(world, each) for each in lists)
+    every = voters(world)
+    files = (_valid(every, _listed(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks))
+    return any(file.majority(disks, known) and file.majority(disks, known | file.nodes) for file in files)
 
 
 @lru_cache(maxsize=512)
-def most(options: QuorumOptions, nodes: tuple[NodeId, ...], device: bool, every: frozenset[NodeId]) -> bool:
-    """Return whether `nodes` have a majority of all votes.
-
-    - `device`: True if the quorum device votes for `nodes`.
-    - `every`: all nodes that have votes.
-    """
-    more = options.device
-    return 2 * (_votes(options, every & set(nodes)) + more * device) > _votes(options, every) + more
+def most(nodes: tuple[NodeId, ...], device: bool, every: Voters) -> bool:
+    """Return whether `nodes` have a majority of all votes. `device` is True if the quorum device votes for `nodes`."""
+    return 2 * (every.votes(every.nodes & set(nodes)) + every.device * device) > every.votes(every.nodes) + every.device
 
 
-def in_most(world: "World", node: NodeId, every: frozenset[NodeId]) -> bool:
+def in_most(world: "World", node: NodeId, every: Voters) -> bool:
     """Return whether this node is in an intact ring that has more than half of all votes.
 
     The total counts the voting nodes in `every`, and always the nodes that are recorded in this node's ledger.
@@ -99,21 +120,14 @@ def in_most(world: "World", node: NodeId, every: frozenset[NodeId]) -> bool:
         return False
     machine, device = world.machines[node], world.totem.arbiter.holder is corosync.ring
     known = frozenset(machine.memory.ledger.known)
-    return _in_most(world.options.quorum, corosync.ring.nodes, device, every, _listed(machine.disk.text), known)
+    return _in_most(corosync.ring.nodes, device, every, _listed(machine.disk.text, world.options.quorum), known)
 
 
 @lru_cache(maxsize=512)
-def _in_most(
-    options: QuorumOptions,
-    nodes: tuple[NodeId, ...],
-    device: bool,
-    every: frozenset[NodeId],
-    own: frozenset[NodeId],
-    known: frozenset[NodeId],
-) -> bool:
-    # While one node is being added or removed, both the old and the new nodelist are valid, because their majorities overlap.
-    lists = (every, own) if len(every ^ own) == 1 else (every,)
-    return any(most(options, nodes, device, each | known) for each in lists)
+def _in_most(nodes: tuple[NodeId, ...], device: bool, every: Voters, own: Voters, known: frozenset[NodeId]) -> bool:
+    # While one node or one vote is being added or removed, the old and the new file are valid: their majorities overlap.
+    lists = (every, _valid(every, own)) if len(every.nodes ^ own.nodes) <= 1 else (every,)
+    return any(most(nodes, device, each._replace(nodes=each.nodes | known)) for each in lists)
 
 
 def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:

@@ -45,13 +45,13 @@ class LeaseChecker:
         rings: dict[object, list[State]] = {}
         for s in seen:
             rings.setdefault(s.group.ring, []).append(s)
-        there = max(rings.values(), key=lambda line: accounts.votes(self.world, [s.me for s in line]), default=[])
+        every = accounts.voters(self.world)
+        there = max(rings.values(), key=lambda line: every.votes([s.me for s in line]), default=[])
         holder = self.world.totem.arbiter.holder
         device = bool(there) and holder is not None and holder.id == there[0].group.ring
-        every, options = accounts.voters(self.world), self.world.options.quorum
         for node in self.world.machines:
             missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
-            if accounts.most(options, missing, device, every):
+            if accounts.most(missing, device, every):
                 self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
             else:
                 self.without.pop(node, None)

@@ -5,6 +5,7 @@ A separate random generator is used, so that these choices do not change the oth
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 from corolistener.ids import NodeId
@@ -17,6 +18,9 @@ SHARES = (0, 0, 1, 3, 6)
 APART_MS = (12_000, 25_000, 40_000)
 CUT_MS = (6000, 12_000, 25_000)
 EVERY_MS = (300, 12_000)
+CHANGING = 0.5
+"""Among the runs with unequal votes, the fraction in which an operator changes votes."""
+CHANGES = (3, 8)
 
 Draw = Callable[[Random, int], QuorumOptions]
 
@@ -67,7 +71,17 @@ def draw_votes(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[Q
             entries.append(_parts(dice, nodes, now, lasts))
             now += dice.randint(0, lasts)
         entries += _strikes(dice, nodes, now, name)
-    return options, [entry for entry in entries if entry.at < ends]
+    changes = _changes(seed, options, nodes, begin, ends)
+    return replace(options, changing=bool(changes)), [entry for entry in entries + changes if entry.at < ends]
+
+
+def _changes(seed: int, options: QuorumOptions, nodes: list[NodeId], begin: int, ends: int) -> list[Entry]:
+    """Generate an operator's changes of votes, with a separate random generator."""
+    dice = Random(f"vote changes of {seed}")
+    if not options.votes or dice.random() >= CHANGING:
+        return []
+    times = sorted(dice.randint(begin, ends) for _ in range(dice.randint(*CHANGES)))
+    return [entry for at in times for entry in _strikes(dice, nodes, at, "votes-changed")]
 
 
 def _strikes(dice: Random, nodes: list[NodeId], at: int, name: str) -> list[Entry]:
@@ -84,8 +98,9 @@ def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
 
 
 def may_stay_off(options: QuorumOptions, nodes: list[NodeId], absent: tuple[NodeId, ...]) -> bool:
-    """Return whether the cluster works without the `absent` nodes: the rest has a majority, and wait_for_all is not set."""
+    """Return whether the cluster works without the `absent` nodes: the rest has a majority, the votes do not change, and
+    wait_for_all is not set."""
     votes = {node: options.votes_of(node - 1) for node in nodes}
     there = sum(count for node, count in votes.items() if node not in absent)
     most = 2 * there > sum(votes.values()) and 2 * there > sum(votes.values()) - options.device
-    return most and "wait_for_all" not in options.flags
+    return most and not options.changing and "wait_for_all" not in options.flags

@@ -34,12 +34,14 @@ class QuorumOptions:
     - `expected`: the value of expected_votes, or 0 if the file does not set it.
     - `device`: the votes of the quorum device, or 0 if there is no device.
     - `flags`: the enabled votequorum options, a subset of FLAGS.
+    - `changing`: True if a random run changes the votes later. This field is not part of the file.
     """
 
     votes: tuple[int, ...] = ()
     expected: int = 0
     device: int = 0
     flags: tuple[str, ...] = ()
+    changing: bool = field(default=False, compare=False)
 
     def votes_of(self, number: int) -> int:
         """Return the votes of the node at this zero-based index in the nodelist."""

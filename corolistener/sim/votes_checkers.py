@@ -1,6 +1,6 @@
 """Safety rules for cases in which corosync reports a quorum to several partitions, or to a partition without a majority.
 
-The votes of each node are taken from the initial corosync.conf. The checkers compute majorities independently of the core.
+The votes are taken from the corosync.conf files on the disks. The checkers compute majorities independently of the core.
 """
 
 from itertools import combinations

@@ -1,8 +1,12 @@
-"""Quorum faults: changed expected votes, a shorter nodelist in one partition, a quorum device that votes for another ring."""
+"""Quorum faults: changed votes or expected votes, a shorter nodelist in one partition, a quorum device that moves or fails."""
 
 from collections.abc import Sequence
 from random import Random
 
+from corolistener.core.model.edits import PushText
+from corolistener.core.status import vote_plans
+from corolistener.coroconf.rewrite import with_node_edited
+from corolistener.errors import ConfigError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.sim import accounts
 from corolistener.sim.conffile import read as file_read
@@ -10,6 +14,45 @@ from corolistener.sim.fault import Fault, Undo
 from corolistener.sim.totem import SAMPLE
 from corolistener.sim.votequorum import FileRead
 from corolistener.sim.world import World
+
+VOTES_MOST = 3
+TRYING_MS = 25_000
+"""How long an operator waits for a moment at which the votes may change."""
+POLL_MS = 250
+
+
+def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Run `corolistener votes` on this node, with the same checks as daemon/votes. Retry until the checks pass.
+
+    `n2 +1` gives node 2 one more vote, and `n2 -1` takes one. The direction is reversed at 0 and at VOTES_MOST.
+    """
+    other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
+
+    def attempt() -> None:
+        if not _push_step(world, node, other, step) and world.heap.now < deadline:
+            world.heap.after(POLL_MS, attempt)
+
+    attempt()
+
+
+def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
+    """Make the daemon of `asked` push a file that changes one vote of `node`. Returns False if that is not possible now."""
+    daemon = world.daemons.get(asked)
+    if daemon is None or not daemon.responsive:
+        return False
+    roster, (cluster, text) = daemon.pump.core.roster(), daemon.machine.disk.load()
+    if not roster.in_step or cluster.id != roster.config:
+        return False
+    before = roster.votes.get(node, 1)
+    votes = before + step if 0 <= before + step <= VOTES_MOST else before - step
+    try:
+        vote_plans.check_changeable(roster)
+        vote_plans.steps(roster, {node: votes})
+        edited = with_node_edited(text, node, {"quorum_votes": str(votes)})
+    except (RequestRefused, ConfigError):
+        return False
+    world.ask(asked, PushText(edited))
+    return True
 
 
 def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
@@ -81,6 +124,10 @@ def _number(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (str(dice.randint(1, len(nodes))),)
 
 
+def _step(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return f"n{dice.choice(nodes)}", dice.choice(("+1", "-1"))
+
+
 VOTES_FAULTS: dict[str, Fault] = {
     "votes-told": Fault(_told, 3, (), _number),
     "side-shrinks": Fault(_side_shrinks, 2),
@@ -89,5 +136,6 @@ VOTES_FAULTS: dict[str, Fault] = {
     "device-moves": Fault(_device_moves, 3),
     "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000)),
     "announcements-cross": Fault(_crossing),
+    "votes-changed": Fault(_changed, 0, (), _step),  # weight 0: seeds_votes draws this fault separately
 }
 """Maps the fault names in stories and random runs to their definitions. seeds_votes picks them with its own generator."""

@@ -1,4 +1,4 @@
-"""Where a VM fits, as the checkers compute it: expected by hand, one obstacle at a time."""
+"""Majorities and where a VM fits, as the checkers compute them: expected by hand, one obstacle at a time."""
 
 import pytest
 
@@ -8,6 +8,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts, cluster
 from corolistener.sim.vms import STORAGE, Estate, read_options, read_vm
+from corolistener.sim.votes_faults import VOTES_FAULTS
 from corolistener.sim.world import Options, World
 
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
@@ -40,6 +41,22 @@ def test_a_majority_is_more_than_half_of_all_machines() -> None:
     world = world_of()
     assert accounts.kept(world, world.machines)
     assert not accounts.kept(world, [min(world.machines)])
+
+
+def test_majorities_follow_changed_votes() -> None:
+    world = world_of()
+    initial = world.machines[N3].disk.text
+    for node in world.machines:
+        world.power_on(node)
+    for words in (("n1", "+1"), ("n3", "-1")):
+        assert not accounts.kept(world, [N1])
+        VOTES_FAULTS["votes-changed"].strike(world, N2, words)
+        world.pass_time(20_000)
+    assert [accounts.voters(world).votes([node]) for node in (N1, N2, N3)] == [2, 1, 0]
+    world.machines[N3].disk.text = initial  # two votes behind, so its majorities do not count
+    assert accounts.kept(world, [N1])
+    assert accounts.durable(world, [N1], N3)
+    assert not accounts.durable(world, [N2, N3], N3)
 
 
 @pytest.mark.parametrize(
