@@ -83,7 +83,7 @@ def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -
         estate.users.began.get(name),
         world.checker.vms,
     )
-    if instance is None or checker is None or name in estate.users.paused:
+    if instance is None or checker is None or name in estate.users.paused or _rests(world, name, node):
         return False
     if instance.running or instance.pause is not Pause.CALL:
         return False
@@ -162,7 +162,7 @@ def _placed_unsettled(world: "World", estate: "Estate", states: dict[NodeId, Sta
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
         return f"{name} has stale copies on {stale}"
-    if not running and _rests(world, name, row):
+    if not running and _rests(world, name, row.node):
         return None
     if running != [row.node]:
         return f"{name} runs on {running}, and is placed on node {row.node}"
@@ -170,14 +170,14 @@ def _placed_unsettled(world: "World", estate: "Estate", states: dict[NodeId, Sta
     return f"{name} has label {label}, and is generation {row.generation}" if label != row.generation else None
 
 
-def _rests(world: "World", name: VmName, row: Placed) -> bool:
+def _rests(world: "World", name: VmName, node: NodeId) -> bool:
     """Return whether the user suspended this VM and no start request has succeeded since. Only such a VM may stay suspended."""
     estate = world.estate
     assert estate is not None
     rest, (refused, request) = estate.users.paused.get(name), estate.users.asked_up.get(name, (None, 0))
     if rest is None and refused is not None and not _granted(world, request):
         rest = refused
-    instance = estate.nodes[row.node].hypervisor.instances.get(name)
+    instance = estate.nodes[node].hypervisor.instances.get(name)
     return rest is not None and instance is not None and rest.instance is instance and instance.pause is Pause.CALL
 
 
