@@ -27,6 +27,7 @@ from corolistener.sim.start_faults import START_FAULTS
 from corolistener.sim.store_faults import STORE_FAULTS
 from corolistener.sim.time_faults import TIME_FAULTS
 from corolistener.sim.vm_conditions import VM_CONDITIONS
+from corolistener.sim.vm_extra_faults import EXTRA_FAULTS
 from corolistener.sim.vm_faults import VM_FAULTS
 from corolistener.sim.votes_faults import VOTES_FAULTS
 from corolistener.sim.world import World
@@ -329,5 +330,6 @@ LEDGER_FAULTS = {**START_FAULTS, **STORE_FAULTS, **TIME_FAULTS}
 """Cold starts, rollbacks of ledger files, and stopped clocks. Only random runs with VMs use these faults."""
 MORE_FAULTS = {**CARE_FAULTS, **LEDGER_FAULTS, **PAUSE_FAULTS}
 ALL_FAULTS = {**FAULTS, **VM_FAULTS, **VOTES_FAULTS, **MORE_FAULTS, **IDENTITY_FAULTS, **PROCESS_FAULTS, **LIST_FAULTS}
+ALL_FAULTS |= EXTRA_FAULTS
 ALL_CONDITIONS = {**CONDITIONS, **VM_CONDITIONS}
 """All conditions by name. Only random runs with VMs use the conditions about VMs."""

@@ -133,9 +133,9 @@ def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
                 instance.vm = replace(instance.vm, definition=definition)
                 each.hypervisor.changed(name)
 
-    before = estate.users.vms[name].definition
-    write(BULKY + before)
-    return partial(write, before)
+    vms = estate.users.vms
+    write(BULKY + vms[name].definition)
+    return lambda: write(vms[name].definition)
 
 
 def _able(estate: "Estate", world: "World", node: NodeId) -> bool:

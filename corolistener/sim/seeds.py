@@ -22,6 +22,7 @@ from corolistener.sim.list_faults import draw_lists
 from corolistener.sim.process_faults import other_processes
 from corolistener.sim.seeds_vms import draw_vms
 from corolistener.sim.seeds_votes import draw_votes, may_stay_off
+from corolistener.sim.vm_extra_faults import extra_faults
 from corolistener.sim.vm_faults import VM_FAULTS
 from corolistener.sim.vms import read_options
 from corolistener.sim.votequorum import QuorumOptions
@@ -157,6 +158,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
             entries += _installation(dice, seed, boots, entries, now, drawn.excluded)
         if dice.random() < IDENTITIES:
             entries += _identities(dice, names, ends - faults_ms, ends, drawn.excluded)
+        entries += [Entry(*each) for each in extra_faults(seed, names, ends - faults_ms, ends)]
     entries += [Entry(*each) for each in other_processes(seed, names, now_first, ends, "suspend" in " ".join(words))]
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent

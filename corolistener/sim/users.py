@@ -23,6 +23,7 @@ class Users:
     - `doubled`: the VMs of which a user started a second instance.
     - `let_go`: the VMs that a user has ever made unmanaged.
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
+    - `redefined`: by name and UUID, the time of the last change of a definition that the cluster must know.
     - `paused`: the instances that a user has suspended.
     - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
       the request.
@@ -36,6 +37,7 @@ class Users:
     doubled: set[VmName] = field(default_factory=set)
     let_go: set[VmName] = field(default_factory=set)
     ended: set[str] = field(default_factory=set)
+    redefined: dict[tuple[VmName, str], int] = field(default_factory=dict)
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)

@@ -16,7 +16,7 @@ from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, St
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim import accounts, identity_checkers
+from corolistener.sim import accounts, identity_checkers, vm_changes
 from corolistener.sim.end_checkers import started_again
 from corolistener.sim.executions import Interval
 from corolistener.sim.instances import image_of
@@ -213,6 +213,7 @@ class VmChecker:
             case StartVm() | ResumeVm():
                 self.found(self.promises.broken(machine.id, action))
                 self.found(started_again(self.world, self.estate, machine.id, action))
+                self.found(vm_changes.stale(self.estate, machine.id, action))
                 self.found(self.pauses.broken(machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placed_for_good(machine.id, name_of(action), type(action).__name__)

@@ -1,5 +1,6 @@
 """Sabotages of the rules about the identity of VMs: safety.md, rules 1 and 9."""
 
+from dataclasses import replace
 from typing import Any
 
 from corolistener.core.model.reports import VmState
@@ -10,6 +11,7 @@ from corolistener.core.vms import reconciler, rogues
 from corolistener.ids import Instant
 
 _seen = reconciler.seen
+_reported = adoption._reported
 
 
 def _hidden_is_gone(s: State, event: Any, now: Instant) -> None:
@@ -24,6 +26,12 @@ def _hidden_is_gone(s: State, event: Any, now: Instant) -> None:
     _seen(s, event, now)
 
 
+def _first_definition(row: Any, *rest: Any) -> Any:
+    """Update a ledger row from a report, but keep the row's definition."""
+    new = _reported(row, *rest)
+    return replace(new, vm=replace(new.vm, definition=row.vm.definition or new.vm.definition))
+
+
 IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
     "what the settings hide is taken for gone": [(reconciler, "seen", _hidden_is_gone)],
     "what is not ours is touched": [(rogues, "judge", lambda s, sure: None)],
@@ -34,4 +42,5 @@ IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
     "what a user is starting is destroyed": [(rogues, "_is_started", lambda instance: False)],
     "the only instance stays suspended because its user started it": [(adoption, "_may_follow", lambda *_: False)],
     "of two instances one is resumed": [(rogues, "alone", lambda s, vm, node: True)],
+    "a changed definition is ignored": [(adoption, "_reported", _first_definition)],
 }

@@ -1,0 +1,55 @@
+"""Further faults of hypervisors and users. A third of the random runs with VMs contain a few of them."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from corolistener.ids import NodeId
+from corolistener.sim.fault import Drawn, Fault
+from corolistener.sim.vm_changes import REVISED, once_known
+from corolistener.sim.vm_faults import named, vm_words
+
+if TYPE_CHECKING:
+    from corolistener.sim.world import World
+
+SHARE = 1 / 3
+
+
+def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Change the definition of a running VM, as a snapshot or a new device does. libvirt refuses that during a migration."""
+    estate, name, now = world.estate, named(world, node, words[0]), world.heap.now
+    if estate is None or name not in estate.users.vms:
+        return
+    users, found = estate.users, [at.hypervisor for at in estate.nodes.values() if name in at.hypervisor.instances]
+    if len(found) != 1 or not found[0].answers or found[0].frozen:
+        return
+    instance, vm = found[0].instances[name], users.vms[name]
+    if not instance.running or instance.vm.uuid != vm.uuid:
+        return
+    new = f"{vm.definition.partition(REVISED)[0]}{REVISED}{now}"
+    instance.vm, users.vms[name] = replace(instance.vm, definition=new), replace(vm, definition=new)
+    found[0].changed(name)
+    once_known(estate, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now}))
+
+
+EXTRA_FAULTS: dict[str, Fault] = {
+    "vm-redefined": Fault(_redefined, 3, (), vm_words),
+}
+"""Maps the fault names in stories and random runs to their definitions."""
+
+
+def extra_faults(seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> list[Drawn]:
+    """Generate faults from EXTRA_FAULTS, up to `weight` of each kind.
+
+    Each kind has its own random generator, so that a new kind does not change the other values generated from the seed.
+    """
+    found: list[Drawn] = []
+    if Random(f"extra {seed}").random() >= SHARE:
+        return found
+    for name, fault in EXTRA_FAULTS.items():
+        dice = Random(f"{name} {seed}")
+        for _ in range(dice.randint(0, fault.weight)):
+            lasts = dice.choice(fault.lasts) if fault.lasts else None
+            found.append((dice.randint(now, ends), name, f"n{dice.choice(nodes)}", fault.words(dice, nodes), lasts))
+    return found
