@@ -26,6 +26,6 @@ def started_again(world: "World", estate: "Estate", node: NodeId, action: StartV
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None
     heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], estate.nodes[node].hypervisor
-    if down.at < hypervisor.life_at <= heard_by:
+    if down.at < hypervisor.life_at <= heard_by + hypervisor.lag_ms:
         return None
     return f"StartVm({name}) on node {node}, where its user shut it down {world.heap.now - down.at} ms ago"

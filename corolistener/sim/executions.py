@@ -56,12 +56,13 @@ class Executions:
         if len(self.now.get(vm, {})) < 2:
             self.twice.discard(vm)
 
-    def overtaken(self, each: Interval, now: int) -> bool:
+    def overtaken(self, each: Interval, now: int, lag_ms: int = 0) -> bool:
         """Return whether a manual start raced with a move of the VM, and if so mark the instance as rogue.
 
         It is a race if the user started the instance so recently that the hypervisor's event may not have reached the daemon.
+        `lag_ms` is the additional delay of that hypervisor's events.
         """
-        if each.by_hand and now <= each.since + NEWS_MS[2]:
+        if each.by_hand and now <= each.since + NEWS_MS[2] + lag_ms:
             self.now[each.vm][each.node] = replace(each, rogue=True)
             return True
         return False

@@ -40,7 +40,7 @@ class Pauses:
         instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
         if instance is None:
             return None
-        told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS
+        told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
         if not instance.running and instance.pause is Pause.BUSY and now > told:
             return f"{what}, which its hypervisor has been busy with for {now - instance.since} ms"
         rest = self.estate.users.paused.get(name)

@@ -342,12 +342,12 @@ class VmChecker:
 
     def _may_leave(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
         """Check that a VM is not taken from a node that runs it, or by a proof about a node that still has a lease."""
-        name = row.vm.name
+        name, lag_ms = row.vm.name, self.estate.nodes[node].hypervisor.lag_ms
         runs = self.estate.executions.now.get(image_of(before.vm), {}).get(node)
         proof = after.proven(node)
         machine = self.world.machines[node]
         same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
-        if runs is not None and not runs.rogue and not self.estate.executions.overtaken(runs, self.world.heap.now):
+        if runs is not None and not runs.rogue and not self.estate.executions.overtaken(runs, self.world.heap.now, lag_ms):
             self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
         daemon = self.world.daemons.get(node)
         leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))

@@ -28,6 +28,7 @@ class EventSource:
         self.life = self.life_at = 0
         self.listener: Tell | None = None
         self.news_due = 0
+        self.lag_ms = 0  # events can take this much longer than NEWS_MS
         self.able_at = 0  # when the hypervisor last became usable, after a connect or a fault
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
@@ -60,7 +61,8 @@ class EventSource:
         life, listener = self.life, self.listener
         if listener is None:
             return
-        self.news_due = max(self.news_due, self.heap.now + self.chance.vary(*NEWS_MS))
+        usual, least, most = NEWS_MS
+        self.news_due = max(self.news_due, self.heap.now + self.chance.vary(usual + self.lag_ms, least, most + self.lag_ms))
 
         def tell() -> None:
             if self.life == life and self.listener is listener and (event := say()) is not None:

@@ -6,6 +6,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
+from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.fault import Drawn, Fault
 from corolistener.sim.vm_changes import REVISED, once_known
 from corolistener.sim.vm_faults import named, vm_words
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 SHARE = 1 / 3
+LATE_MS = 600
 
 
 def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
@@ -33,8 +35,16 @@ def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
     once_known(estate, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now}))
 
 
+def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """From now on, delay the events of all hypervisors by up to LATE_MS, as on busy hosts."""
+    if world.estate is not None:
+        for at in world.estate.nodes.values():
+            at.hypervisor.lag_ms = LATE_MS - NEWS_MS[2]
+
+
 EXTRA_FAULTS: dict[str, Fault] = {
     "vm-redefined": Fault(_redefined, 3, (), vm_words),
+    "events-late": Fault(_events_late),
 }
 """Maps the fault names in stories and random runs to their definitions."""
 
