@@ -234,7 +234,8 @@ class Hypervisor(EventSource):
         return True
 
     def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
-        """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node."""
+        """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node.
+        With `vm-migrate-both`, that instance runs again, and the cluster must suspend one of the two in time."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
         if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:
@@ -244,7 +245,9 @@ class Hypervisor(EventSource):
         arrived.arriving = False
         other._run(arrived, rogue=False)
         other.changed(name)
-        if f"{kind_of(action)}-halves" in self.faults:
+        if "vm-migrate-both" in self.faults:
+            self._run(instance, rogue=True)
+        if self.faults & {"vm-migrate-halves", "vm-migrate-both"}:
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]

@@ -105,7 +105,8 @@ class VmChecker:
             for each in where:
                 sure = max(self._known_since(name, each), self.sure.get(each.node, self.world.heap.now))
                 if each.rogue and self.world.heap.now > sure + BY_HAND_MS:
-                    self.found(f"{name}, started by hand on node {each.node}, still runs there beside its other copy")
+                    how = "started by hand" if each.by_hand else "left by a migration"
+                    self.found(f"{name}, {how} on node {each.node}, still runs there beside its other copy")
 
     def _astray(self, each: Interval) -> bool:
         """Return whether `each` is a duplicate instance that a user started on a node on which the VM is not placed."""

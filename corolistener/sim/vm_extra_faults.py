@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
 from corolistener.sim.executions import NEWS_MS
-from corolistener.sim.fault import Drawn, Fault
+from corolistener.sim.fault import Drawn, Fault, Undo
 from corolistener.sim.vm_changes import REVISED, once_known
-from corolistener.sim.vm_faults import named, vm_words
+from corolistener.sim.vm_faults import ITS, VM_FAULTS, named, vm_words
 
 if TYPE_CHECKING:
     from corolistener.sim.world import World
@@ -42,9 +42,16 @@ def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
             at.hypervisor.lag_ms = LATE_MS - NEWS_MS[2]
 
 
+def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Migrate a VM away from this node, whose hypervisor resumes the source instance although the target already runs."""
+    VM_FAULTS["operator-moves"].strike(world, node, (ITS, "n0", "live"))
+    return VM_FAULTS["vm-hangs"].strike(world, node, ("vm-migrate-both",))
+
+
 EXTRA_FAULTS: dict[str, Fault] = {
     "vm-redefined": Fault(_redefined, 3, (), vm_words),
     "events-late": Fault(_events_late),
+    "migration-doubles": Fault(_both_run, 1, (12_000, 25_000)),
 }
 """Maps the fault names in stories and random runs to their definitions."""
 
