@@ -6,7 +6,7 @@ The checks use the real state of the hypervisors, and the newest ledger that any
 from typing import TYPE_CHECKING
 
 from corolistener.core.model.rows import Ledger, Rows
-from corolistener.core.protocol.actions import MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
+from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import UUID, Instance, image_of
 
@@ -60,15 +60,26 @@ def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | Non
     )
 
 
+def _asked(estate: "Estate", name: VmName) -> bool:
+    """Return whether a request to forget this VM is still waiting for its final answer."""
+    answered = {what.request for _, _, what in estate.world.told if isinstance(what, Answer) and what.done}
+    return any(vm == name and request not in answered for request, vm in estate.users.to_forget.items())
+
+
 def forgets(estate: "Estate", ledger: Ledger, rows: Rows) -> str | None:
     """Return a violation if a VM's ledger row is removed without a valid reason.
 
-    The valid reasons are that the VM was made unmanaged, was shut down by its user, or was renamed.
+    The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or is named by `vm forget`.
     """
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
         row, users = ledger.placements.get(name), estate.users
-        if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go | users.shut_down:
+        if (
+            row is None
+            or row.vm.uuid in renamed | users.ended
+            or name in users.let_go | users.shut_down
+            or _asked(estate, name)
+        ):
             continue
         return f"{name} is forgotten, and runs on {sorted(estate.executions.now.get(image_of(row.vm), {}))}"
     return None

@@ -24,6 +24,7 @@ class Users:
     - `let_go`: the VMs that a user has ever made unmanaged.
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
     - `redefined`: by name and UUID, the time of the last change of a definition that the cluster must know.
+    - `to_forget`: the VM of each `vm forget`, by request number.
     - `paused`: the instances that a user has suspended.
     - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
       the request.
@@ -38,6 +39,7 @@ class Users:
     let_go: set[VmName] = field(default_factory=set)
     ended: set[str] = field(default_factory=set)
     redefined: dict[tuple[VmName, str], int] = field(default_factory=dict)
+    to_forget: dict[int, VmName] = field(default_factory=dict)
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)

@@ -2,12 +2,15 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
+from corolistener.core.protocol.requests import ForgetOrder
 from corolistener.ids import NodeId
 from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.fault import Drawn, Fault, Undo
+from corolistener.sim.identity_faults import IDENTITY_FAULTS
 from corolistener.sim.vm_changes import REVISED, once_known
 from corolistener.sim.vm_faults import ITS, VM_FAULTS, named, vm_words
 
@@ -48,10 +51,44 @@ def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
     return VM_FAULTS["vm-hangs"].strike(world, node, ("vm-migrate-both",))
 
 
+def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Simulate `vm forget`. With a second argument, the user shuts the VM down that many ms before the request."""
+    estate, name = world.estate, named(world, node, words[0])
+    if estate is None or name not in estate.users.vms:
+        return
+    if words[1:]:
+        estate.shut_down(name)
+        world.heap.after(int(words[1]), partial(_forgets, world, node, (name,)))
+    elif node in world.daemons:
+        estate.users.to_forget[world.requests + 1] = name  # recorded first, because the master may act at once
+        estate.order(node, ForgetOrder(name))
+
+
+def _recreated(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Shut a VM down and undefine it. After `words[1]` ms, create a VM with the same name and a new UUID on this node."""
+    estate, name = world.estate, named(world, node, words[0])
+    if estate is None or name not in estate.users.vms:
+        return
+
+    def create() -> None:
+        IDENTITY_FAULTS["vm-twin"].strike(world, node, (name,))
+        world.changed()
+
+    estate.shut_down(name)
+    IDENTITY_FAULTS["vm-undefined"].strike(world, node, (name,))
+    world.heap.after(int(words[1]), create)
+
+
+def _vm_and_delay(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return (*vm_words(dice, nodes), str(dice.choice((50, 700, 4000))))
+
+
 EXTRA_FAULTS: dict[str, Fault] = {
     "vm-redefined": Fault(_redefined, 3, (), vm_words),
     "events-late": Fault(_events_late),
     "migration-doubles": Fault(_both_run, 1, (12_000, 25_000)),
+    "operator-forgets": Fault(_forgets, 2, (), lambda dice, nodes: _vm_and_delay(dice, nodes)[: dice.randint(1, 2)]),
+    "vm-recreated": Fault(_recreated, 1, (), _vm_and_delay),
 }
 """Maps the fault names in stories and random runs to their definitions."""
 
