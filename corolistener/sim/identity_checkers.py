@@ -74,12 +74,9 @@ def forgets(estate: "Estate", ledger: Ledger, rows: Rows) -> str | None:
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
         row, users = ledger.placements.get(name), estate.users
-        if (
-            row is None
-            or row.vm.uuid in renamed | users.ended
-            or name in users.let_go | users.shut_down
-            or _asked(estate, name)
-        ):
+        if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go:
+            continue
+        if not row.on or users.just_down(name, estate.world.heap.now) or _asked(estate, name):
             continue
         return f"{name} is forgotten, and runs on {sorted(estate.executions.now.get(image_of(row.vm), {}))}"
     return None

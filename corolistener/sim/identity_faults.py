@@ -13,6 +13,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.fault import Fault, Undo
 from corolistener.sim.hypervisor import Hypervisor
 from corolistener.sim.instances import BULKY, known_as, uuid_of
+from corolistener.sim.vm_changes import once_known
 from corolistener.sim.vm_faults import LONG, _named, _vm_words
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
         return None
     name, hidden = _named(world, node, words[0]), world.estate.nodes[node].hypervisor.hidden
     hidden.add(name)
-    world.estate.users.let_go.add(name)
+    world.estate.users.hidden.add((node, name))
     _restart(world, node)
 
     def end() -> None:
@@ -56,9 +57,15 @@ def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
                 instance.let_go = let_go
                 hypervisor.changed(name)
 
-    world.estate.users.let_go.add(name)
+    estate = world.estate
+
+    def end() -> None:
+        say(False)
+        once_known(estate, name, lambda instance: not instance.let_go, partial(estate.users.let_go.discard, name))
+
+    estate.users.let_go.add(name)
     say(True)
-    return partial(say, False)
+    return end
 
 
 def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:

@@ -21,7 +21,8 @@ class Users:
     - `ordered_down`: the VMs that were ever named in a stop request.
     - `began`: the node and time of each VM's manual start since its last shutdown.
     - `doubled`: the VMs of which a user started a second instance.
-    - `let_go`: the VMs that a user has ever made unmanaged.
+    - `let_go`: the VMs that a user has made unmanaged, until the cluster must know that they are managed again.
+    - `hidden`: the instances (node, VM) that a node's settings have ever excluded from adoption.
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
     - `redefined`: by name and UUID, the time of the last change of a definition that the cluster must know.
     - `to_forget`: the VM of each `vm forget`, by request number.
@@ -37,12 +38,18 @@ class Users:
     began: dict[VmName, tuple[NodeId, int]] = field(default_factory=dict)
     doubled: set[VmName] = field(default_factory=set)
     let_go: set[VmName] = field(default_factory=set)
+    hidden: set[tuple[NodeId, VmName]] = field(default_factory=set)
     ended: set[str] = field(default_factory=set)
     redefined: dict[tuple[VmName, str], int] = field(default_factory=dict)
     to_forget: dict[int, VmName] = field(default_factory=dict)
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
+
+    def just_down(self, name: VmName, now: int) -> bool:
+        """Return whether the VM is shut down, or was started again so recently that the master may not know."""
+        restarted = name in self.began and now <= self.began[name][1] + TOLD_MS
+        return name in self.shut_down and (restarted or not self.wanted.get(name))
 
     def contradicts(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
         """Return a violation if the cluster has no valid reason to record this VM as shut down by its user; otherwise None.

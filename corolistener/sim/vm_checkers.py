@@ -276,7 +276,8 @@ class VmChecker:
         s = self.world.daemons[node].pump.core.state
         instance, ledger = self.estate.nodes[node].hypervisor.instances.get(name), s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
-        strange = name in self.estate.users.let_go or name in ledger.placements  # unmanaged, or a name conflict
+        unmanaged = name in self.estate.users.let_go or (node, name) in self.estate.users.hidden
+        strange = unmanaged or name in ledger.placements  # unmanaged, or a name conflict
         if row is None and instance is not None and strange and what == ResumeVm.__name__:
             return
         if row is None or node not in row.holders:
