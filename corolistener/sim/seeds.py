@@ -311,6 +311,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         care_faults.see(world, node)
     if world.estate is not None:
         world.estate.heal()
+    world.changed()  # the checkers must see a ring that is intact again, even if another ring soon replaces it
 
 
 def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
