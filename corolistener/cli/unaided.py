@@ -48,7 +48,7 @@ def status_from_corosync(why: str) -> Row:
         raise CorolistenerError(f"{why}, and corosync does not run here either: `systemctl start corosync`") from None
     except CsError as error:
         raise CorolistenerError(f"{why}, and the query to corosync failed: {error}") from None
-    roles = "only daemons know who is master" if state.quorate else "this node has no quorum, so this partition has no master"
+    roles = "only a daemon knows the master" if state.quorate else "this node has no quorum, so this partition has no master"
     print(f"corolistener: {why}; corosync was asked instead: {roles}", file=sys.stderr)
     for row in nodes if state.quorate else ():
         if row["status"] == "joined":

@@ -316,7 +316,7 @@ class Node:
             cloud=settings.address,
             on_takeover=settings.cluster.on_takeover,
             database=settings.replicated,
-            vms=self.vms.vms(),
+            vms=self.vms.config(),
             relied_on=relied_on(settings, self._vms),
             serving=Serving(
                 int(settings.service.timeout_s * 1000),

@@ -131,7 +131,7 @@ class VmEffects:
 
         return perform
 
-    def vms(self) -> VmConfig:
+    def config(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
         return VmConfig(
             hypervisor=self.hypervisor is not None,

@@ -45,7 +45,12 @@ Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
 
 
 class Programs(Protocol):
-    """The programs to run: `hook` for the service, and the optional `moved` and `relocate`. `unit` is passed to the hook."""
+    """The programs that control the service.
+
+    - `hook` starts and stops the service. It receives `unit`, the name of the service's systemd unit.
+    - `moved`, if set, runs after the service has moved to this node.
+    - `relocate`, if set, chooses new nodes for lost VMs.
+    """
 
     @property
     def hook(self) -> str: ...

@@ -137,8 +137,8 @@ class Speech:
         if self.unknown:  # do this first, because `looks_again` must not return a time in the past
             self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
         if self.beat is not None:
-            # A heartbeat nearly always fits. It waits only after a ring change, while both an older heartbeat and another frame
-            # are still in flight.
+            # The limit on bytes in flight leaves room for one heartbeat. So a heartbeat waits only after a ring change, while
+            # both an older heartbeat and another frame are still in flight.
             return self._if_room(self.beat, PACKET_MOST)
         if self.long is None and self.waiting and not self._begin():
             return None

@@ -24,7 +24,7 @@ class Corosync:
     """The process id of this corosync's client."""
     deliver_due: int = 0
     batch: list[None] | None = None
-    """Counts the ring items in the next delivery, which is scheduled for `deliver_due`: one placeholder per item."""
+    """One None for each message, join or leave that is delivered at `deliver_due`. Only length and identity matter."""
     news_due: int = 0
     news: int = 0
     alone: bool = True  # True if this corosync has been alone in its ring since it started

@@ -23,6 +23,8 @@ def started_again(world: "World", estate: "Estate", node: NodeId, action: StartV
     down = estate.users.downs.get(name)
     if not isinstance(action, StartVm) or down is None or down.node != node or estate.users.wanted.get(name):
         return None
+    if not action.vm.is_same(estate.users.vms[name].uuid):
+        return None  # the recorded shutdown was that of an earlier VM with this name
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None
     heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], estate.nodes[node].hypervisor

@@ -179,12 +179,13 @@ class VmChecker:
         """Check the deadlines of the watchdog and of the daemon for a managed VM that runs without a lease."""
         node, now, timing = each.node, self.world.heap.now, self.world.options.timing
         watchdog = self.estate.nodes[node].watchdog
-        begun = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at)
-        over = begun + timing.grace_ms + timing.margin_ms + SLACK_MS
+        managed_since = self.nobodys.get((node, each.vm), 0)
+        since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
+        over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
         true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
         if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
             self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not bite")
-        able = max(self._able_since(each), self.unleased.get(node, 0), self.nobodys.get((node, each.vm), 0))
+        able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
         if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 

@@ -308,7 +308,7 @@ class Estate:
             instance, daemon = at.hypervisor.suspend_by_hand(name), self.world.daemons.get(node)
             if instance is not None and daemon is not None:
                 rest = self.users.paused[name] = Rest(node, instance, daemon)
-                self.world.heap.after(NOTICED_MS, partial(self._noticed, rest, sure))
+                self.world.heap.after(NOTICED_MS + self.nodes[rest.node].hypervisor.lag_ms, partial(self._noticed, rest, sure))
         self.world.changed()
 
     def _noticed(self, rest: "Rest", sure: bool) -> None:

@@ -43,7 +43,7 @@ def test_corosync_is_asked_where_there_is_no_daemon(cluster: Cluster) -> None:
     assert done.stdout == TABLE
     assert done.stderr.count("\n") == 1
     assert "no daemon at /run/corolistener/client" in done.stderr
-    assert "only daemons know who is master" in done.stderr
+    assert "only a daemon knows the master" in done.stderr
     facts = json.loads(cluster.nodes[0].cli("-l", "--json").stdout)
     assert (facts["source"], facts["quorate"], facts["master"]) == ("corosync", True, None)
 

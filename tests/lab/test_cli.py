@@ -83,7 +83,7 @@ def test_list_without_daemon_and_without_corosync(make_cluster: MakeCluster) -> 
     done = n8.cli("-l")
     assert done.stdout == re.sub(r"[MS]( +\d+\n)", r"?\1", LIST)
     assert done.stderr.count("\n") == 1
-    assert "no daemon at /run/corolistener/client; corosync was asked instead: only daemons know who is master" in done.stderr
+    assert "no daemon at /run/corolistener/client; corosync was asked instead: only a daemon knows the master" in done.stderr
     found = json.loads(n8.cli("-l", "--json").stdout)
     assert (found["source"], found["master"], found["quorate"]) == ("corosync", None, True)
     without = LIST.replace("S        98", "-        98")

@@ -8,6 +8,7 @@ from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, L
 from corolistener.core.recovery import adoption
 from corolistener.core.state import State
 from corolistener.core.vms import reconciler, rogues
+from corolistener.core.vms.instances import Instances
 from corolistener.ids import Instant
 
 _seen = reconciler.seen
@@ -43,4 +44,5 @@ IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
     "the only instance stays suspended because its user started it": [(adoption, "_may_follow", lambda *_: False)],
     "of two instances one is resumed": [(rogues, "alone", lambda s, vm, node: True)],
     "a changed definition is ignored": [(adoption, "_reported", _first_definition)],
+    "a new VM erases the stop of its namesake": [(Instances, "_replace", lambda self, instance, vm, now: instance.becomes(vm))],
 }

@@ -126,6 +126,8 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
     """
     s, other = draft.s, draft.named(report.vm.name)
     if row is None and other is not None and not member_reports.vacant(s, other):
+        if other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
+            return  # the node reports again when the ledger has recorded the old VM's stop, which frees the name
         why = f"has the name of another VM, {report.vm.uuid}, which runs on node {node}"
         _freezes(draft, other, other if other.frozen else replace(other, frozen=why))
         return

@@ -7,7 +7,7 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.model.vm import Key
+from corolistener.core.model.vm import Key, Vm
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
 from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance, Operation
@@ -42,6 +42,8 @@ class Instances:
     """For each VM whose memory the hypervisor has saved: the generation of that memory."""
     undefined: set[VmName] = field(default_factory=set)
     """The VMs that are placed on this node but were undefined by a user."""
+    replaced: dict[VmName, str] = field(default_factory=dict)
+    """The UUID of each VM that a user stopped and replaced by a VM of the same name, until the ledger has recorded the stop."""
     told: Inventory | None = None
     turn: int = 0
     """A counter that increases whenever an instance changes."""
@@ -138,8 +140,7 @@ class Instances:
         """
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
         if not instance.vm.is_same(observed.vm.uuid):
-            instance.gone()
-            instance.becomes(observed.vm)
+            self._replace(instance, observed.vm, now)
         was, before = instance.state, instance.reported
         instance.vm, instance.state, instance.generation, instance.doubt = (
             observed.vm,
@@ -158,6 +159,16 @@ class Instances:
             instance.ended = False
         if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1
+
+    def _replace(self, instance: Instance, vm: Vm, now: Instant) -> None:
+        """Give the record to a different VM of the same name, and remember a user's stop of the old VM (safety.md, rule 14).
+
+        A stop without a reported cause counts as the user's, because only a user can have freed the name.
+        """
+        instance.vanished(instance.foreign or instance.ends_by_us(now), now)
+        if instance.ended or instance.ended_at is not None or instance.assumed:
+            self.replaced[vm.name] = instance.vm.uuid
+        instance.becomes(vm)
 
     def gone(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
         """Record that an instance has stopped.

@@ -28,7 +28,7 @@ def inventory(
     dormant, blocked = _definitions(instances, ledger)
     return Inventory(
         instances=tuple(_report(instance, unkept.get(instance.vm.name, "")) for instance in said),
-        ended=tuple(sorted(name for name, instance in instances.vms.items() if instance.ended)),
+        ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
         dormant=dormant,

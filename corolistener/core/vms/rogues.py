@@ -25,7 +25,20 @@ def judge(s: VmsScope, sure: bool) -> None:
     """
     for name, instance in s.instances.vms.items():
         _judge(s, name, instance, sure)
+        if name in s.instances.replaced:
+            _track_replaced(s, name, instance)
         instance.fresh = up_to_date(s, instance, s.replica.ledger.row_of(instance.vm))
+
+
+def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
+    """Forget a replaced VM when the ledger no longer wants it to run here, or when `instance` is its record again."""
+    row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
+    if row is not None and row.on and s.me in row.holders and row.vm.is_same(uuid):
+        if not instance.vm.is_same(uuid):
+            return
+        instance.ended = instance.state is None
+    del s.instances.replaced[name]
+    s.instances.turn += 1
 
 
 def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
