@@ -77,12 +77,12 @@ _policies = st.builds(
     st.none() | st.booleans(),
 )
 _orders = st.one_of(
-    st.builds(requests.StartOrder, _names, _ids),
-    st.builds(requests.StopOrder, _names, st.booleans()),
-    st.builds(requests.MoveOrder, _names, _ids, st.booleans()),
-    st.builds(requests.PolicyOrder, _names, _policies),
-    st.builds(requests.MaintenanceOrder, _ids, st.booleans(), st.booleans(), st.booleans()),
-    st.builds(requests.FenceOrder, _ids),
+    st.builds(requests.StartRequest, _names, _ids),
+    st.builds(requests.StopRequest, _names, st.booleans()),
+    st.builds(requests.MoveRequest, _names, _ids, st.booleans()),
+    st.builds(requests.PolicyRequest, _names, _policies),
+    st.builds(requests.MaintenanceRequest, _ids, st.booleans(), st.booleans(), st.booleans()),
+    st.builds(requests.FenceRequest, _ids),
 )
 _added = st.builds(edits.AddNode, _text, _ids, _text, _counts, st.none() | st.booleans())
 _changes = st.one_of(
@@ -141,7 +141,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.OpenLedger: st.builds(messages.OpenLedger, _rings, _text),
     messages.Verdict: st.builds(messages.Verdict, _ids, _text),
     messages.Proposed: st.builds(messages.Proposed, _counts, _changes),
-    messages.Ordered: st.builds(messages.Ordered, _counts, _orders, _text),
+    messages.RequestForwarded: st.builds(messages.RequestForwarded, _counts, _orders, _text),
     messages.Granted: st.builds(messages.Granted, _ids, _counts, _ids),
     messages.Definition: st.builds(messages.Definition, _names, _text, _bytes),
     messages.DefinitionRequest: st.builds(

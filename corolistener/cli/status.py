@@ -183,7 +183,7 @@ def _ledger(ledger: dict[str, Any]) -> str:
         return f"{text}; not open, because no quorum has agreed on it yet"
     if ledger["stored"] != ledger["version"]:
         return f"{text}; on this node's disk is version {ledger['stored']}"
-    return text if ledger["stable"] else f"{text}; not yet on the disks of a majority"
+    return text if ledger["committed"] else f"{text}; not yet on the disks of a majority"
 
 
 def _owed(debt: dict[str, Any], quorate: bool) -> str:

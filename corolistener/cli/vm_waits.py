@@ -67,7 +67,7 @@ class Stopping(Vm):
     """Waits until the VM is marked as off and no node has an instance of it."""
 
     def judge(self, vm: Frame) -> Seen | None:
-        if not vm["on"] and not vm["copies"]:
+        if not vm["on"] and not vm["instances"]:
             return Seen(f"{self.name} is off", 0)
         return None
 
@@ -81,7 +81,7 @@ class Moving(Vm):
 
     def judge(self, vm: Frame) -> Seen | None:
         self.looks += 1
-        self.stuck = next((each["stuck"] for each in vm["copies"] if each["stuck"]), self.stuck)
+        self.stuck = next((each["stuck"] for each in vm["instances"] if each["stuck"]), self.stuck)
         if vm["to"] is not None:
             self.begun = True
             return None

@@ -88,12 +88,12 @@ def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
         yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
     if vm["tried"]:
         yield "failed to run on " + ", ".join(called(names, node) for node in vm["tried"])
-    for copy in vm["copies"]:
-        if copy["stuck"]:
-            yield f"{called(names, copy['node'])}: it could not be migrated: {copy['stuck']}"
-        if copy["node"] not in (vm["node"], vm["to"]):
-            by = "started by hand" if copy["stray"] else "left over"
-            yield f"{copy['state']} on {called(names, copy['node'])} as well, {by}"
+    for instance in vm["instances"]:
+        if instance["stuck"]:
+            yield f"{called(names, instance['node'])}: it could not be migrated: {instance['stuck']}"
+        if instance["node"] not in (vm["node"], vm["to"]):
+            by = "started by hand" if instance["rogue"] else "left over"
+            yield f"{instance['state']} on {called(names, instance['node'])} as well, {by}"
 
 
 def _relocation_problems(vm: Frame) -> Iterator[str]:
@@ -153,8 +153,8 @@ def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     )
     for each in vm.get("lacks", ()):  # an older daemon does not send this key
         yield "cannot start", f"on {called(names, each['node'])} without {each['need']}"
-    for copy in vm["copies"]:
-        yield "copy", f"{copy['state']} on {called(names, copy['node'])}, generation {copy['generation']}"
+    for instance in vm["instances"]:
+        yield "instance", f"{instance['state']} on {called(names, instance['node'])}, generation {instance['generation']}"
     if vm["definition"]:
         yield "definition", vm["definition"][:16]
 

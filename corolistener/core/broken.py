@@ -35,8 +35,8 @@ from corolistener.core.protocol.events import (
     LedgerAsked,
     Listed,
     ObservedInstance,
-    OrderAsked,
     Outcome,
+    RequestMade,
     Result,
     WatchdogArmed,
 )
@@ -120,7 +120,7 @@ class Broken:
                 self.others = members
             case AddressAppeared():
                 self._drop_again(now)
-            case ChangeAsked() | OrderAsked() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
                 self.out.do(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
             case _:
                 pass

@@ -10,7 +10,7 @@ from corolistener.core.mastership import ability
 from corolistener.core.membership import view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
-from corolistener.core.operators import orders
+from corolistener.core.operators import vm_requests
 from corolistener.core.protocol.messages import (
     Able,
     Absent,
@@ -30,10 +30,10 @@ from corolistener.core.protocol.messages import (
     Message,
     Offer,
     OpenLedger,
-    Ordered,
     Proposed,
     Refused,
     Released,
+    RequestForwarded,
     Stored,
     Term,
     Unstored,
@@ -57,7 +57,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
                     s.lease.came_back(count)
                 else:
                     s.lease.heard(sender)
-        case Inventory() | Definition() | DefinitionRequest() | Ordered() | Granted():
+        case Inventory() | Definition() | DefinitionRequest() | RequestForwarded() | Granted():
             _of_vms(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
@@ -68,7 +68,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
         case Proposed() | ConfigRequest() | ConfigContent() | Stored() | Unstored() | Committed():
             _of_configuration(s, sender, message, now)
         case Refused():
-            orders.answered(s, message)
+            vm_requests.answered(s, message)
             if sender == s.elected.master:
                 change_requests.refused(s, message)
         case Offer() | Withdrawn() | Verdict():
@@ -82,7 +82,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
 
 
 def _of_vms(
-    s: State, sender: NodeId, message: Inventory | Definition | DefinitionRequest | Ordered | Granted, now: Instant
+    s: State, sender: NodeId, message: Inventory | Definition | DefinitionRequest | RequestForwarded | Granted, now: Instant
 ) -> None:
     """Handle members' reports about VMs and definitions, and operator requests about VMs."""
     match message:
@@ -95,10 +95,10 @@ def _of_vms(
                 s.instances.replicated((message.name, message.definition))
         case DefinitionRequest():
             s.definitions.lacking(message, s.me)
-        case Ordered():
-            orders.delivered(s, sender, message, now)
+        case RequestForwarded():
+            vm_requests.delivered(s, sender, message, now)
         case Granted():
-            orders.answered(s, message)
+            vm_requests.answered(s, message)
         case _:
             assert_never(message)
 
@@ -115,7 +115,7 @@ def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released
         case Released():
             reactions.take(s, view_changes.released_delivered(s, sender, message), now)
         case DutiesReleased():
-            reactions.take(s, view_changes.vacated_delivered(s, sender), now)
+            reactions.take(s, view_changes.duties_released_delivered(s, sender), now)
         case Able():
             ability.delivered(s, sender, message)
         case _:

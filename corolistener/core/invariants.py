@@ -68,8 +68,8 @@ def _service_only_when_cleared(s: State, actions: list[Action], now: Instant) ->
     waiting = {
         n: since for n, since in others.items() if since is None or n in silent or now < mastership.holder_deadline(s, n, since)
     }
-    claims = {n: since for n, since in waiting.items() if since is None or not mastership.proven(s, n)}
-    return f"service started while {claims} may serve" if claims else None
+    holders = {n: since for n, since in waiting.items() if since is None or not mastership.proven(s, n)}
+    return f"service started while {holders} may serve" if holders else None
 
 
 def _versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
@@ -128,7 +128,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog):
             leased = action.until is not None and admission.may_run_vms(s, now) and not s.instances.held
-            if not leased and not watchdog.suspended(s) and not watchdog.spared(s, now):
+            if not leased and not watchdog.suspended(s) and not watchdog.all_exempt(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
     return None
 

@@ -6,7 +6,7 @@ whether this node may act as master, and which actions lead from the actual stat
 from dataclasses import replace
 from typing import assert_never
 
-from corolistener.core import delivery, outcomes, passes, reactions, steps
+from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.ledger import replication
@@ -14,7 +14,7 @@ from corolistener.core.mastership import ability, address, mastership, service_l
 from corolistener.core.membership import admission, carriage, connectivity, recount, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import ledger_requests, orders
+from corolistener.core.operators import ledger_requests, vm_requests
 from corolistener.core.protocol.actions import Action, DropAddress, KillService, Lock, ReleaseLock
 from corolistener.core.protocol.events import (
     AddressAppeared,
@@ -42,9 +42,9 @@ from corolistener.core.protocol.events import (
     LedgerAsked,
     LedgerRecalled,
     Listed,
-    OrderAsked,
     Probed,
     QuorumChanged,
+    RequestMade,
     RingChanged,
     SendingLost,
     Speaking,
@@ -85,16 +85,16 @@ class Core(Questions):
         self._notice_stall(now)
         if s.lease.ends is not None and now >= s.lease.ends:
             reactions.take(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
-        quiet, before = passes.changes_nothing(s, event), passes.looked_at(s)
+        quiet, before = pass_gate.changes_nothing(s, event), pass_gate.looked_at(s)
         self._take_in(event, now)
         carriage.notice_stall(s, now)
-        if quiet and before == passes.looked_at(s) and passes.at_rest(s, now):
+        if quiet and before == pass_gate.looked_at(s) and pass_gate.at_rest(s, now):
             self._beat(now)
             self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
         else:
             self.turns += 1
             reactions.take(s, view_changes.weigh(s), now)
-            if passes.electing(event):
+            if pass_gate.electing(event):
                 reactions.take(s, mastership.choose(s), now)
             steps.run(s, now)
         actions = s.out.take()
@@ -137,7 +137,7 @@ class Core(Questions):
                 address.heard(s, event, now)
             case Configured(config):
                 self._configured(config)
-            case LeaveAsked() | ChangeAsked() | OrderAsked() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
                 self._asked(event, now)
             case LedgerRecalled():
                 replication.recalled(s, event)
@@ -172,7 +172,7 @@ class Core(Questions):
                 assert_never(event)
 
     def _asked(
-        self, event: LeaveAsked | ChangeAsked | OrderAsked | LedgerAsked | ConfirmAsked | AlarmAsked, now: Instant
+        self, event: LeaveAsked | ChangeAsked | RequestMade | LedgerAsked | ConfirmAsked | AlarmAsked, now: Instant
     ) -> None:
         """Handle a request that was made at this node."""
         s = self.state
@@ -181,8 +181,8 @@ class Core(Questions):
                 departure.asked(s, now)
             case ChangeAsked():
                 change_requests.asked(s, event, now)
-            case OrderAsked():
-                orders.asked(s, event, now)
+            case RequestMade():
+                vm_requests.asked(s, event, now)
             case LedgerAsked() | ConfirmAsked() | AlarmAsked():
                 ledger_requests.asked(s, event, now)
             case _:

@@ -7,7 +7,7 @@ from corolistener.core.fencing import agents
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, mastership, standby
 from corolistener.core.membership import connectivity
-from corolistener.core.operators import orders
+from corolistener.core.operators import vm_requests
 from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
@@ -36,7 +36,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,
     Owner.DELEGATION: delegation.finished,
-    Owner.REQUESTS: orders.finished,
+    Owner.REQUESTS: vm_requests.finished,
 }
 """The function that handles outcomes for each owner. It returns False if the owner no longer waits for the ticket."""
 

@@ -10,7 +10,7 @@ from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.placement import contradictions
-from corolistener.core.protocol.requests import PolicyOrder
+from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
 from corolistener.core.status.candidates import Destination, candidates_of
 from corolistener.core.status.files import Files, files_of
@@ -69,7 +69,7 @@ class Questions:
         """Return the status of this node for operators."""
         return status_of(self.state, now)
 
-    def objection(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
+    def reason_not_to_start(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
         """Return why this VM must not start on this node now, whoever starts it; '' if the start is allowed.
 
         - `uuid`: the UUID of the VM; '' if unknown.
@@ -125,9 +125,9 @@ class Questions:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
 
-    def contradiction(self, order: PolicyOrder) -> str:
+    def contradiction(self, request: PolicyRequest) -> str:
         """Return why no placement can satisfy this policy; '' if the policy can be satisfied."""
-        return contradictions.objection(self.state, order)
+        return contradictions.objection(self.state, request)
 
     def vms_in_the_way(self, drain: bool) -> list[VmName]:
         """Return the VMs that block a shutdown of this node.

@@ -33,7 +33,7 @@ from corolistener.core.membership.facts import (
     ViewFormed,
     VotesChanged,
 )
-from corolistener.core.operators import orders
+from corolistener.core.operators import vm_requests
 from corolistener.core.recovery import adoption, relocation
 from corolistener.core.state import State
 from corolistener.core.vms import reconciler
@@ -45,7 +45,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     RingLeft: (replication.ring_left,),
     CorosyncGone: (
         possible_holders.corosync_gone,
-        orders.corosync_gone,
+        vm_requests.corosync_gone,
         replication.corosync_gone,
         coordinator.corosync_gone,
         mastership.corosync_gone,
@@ -75,11 +75,11 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         eviction.view_formed,
         mastership.view_formed,
         relocation.view_formed,
-        orders.view_formed,
+        vm_requests.view_formed,
     ),
     PrimaryViewJoined: (possible_holders.primary_view_joined,),
     HelloDue: (hello.say,),
-    MasterChanged: (change_requests.master_changed, orders.master_changed),
+    MasterChanged: (change_requests.master_changed, vm_requests.master_changed),
 }
 
 

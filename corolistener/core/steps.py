@@ -4,14 +4,14 @@ A step returns the times at which it must run again if no event arrives. Times t
 
 from collections.abc import Callable, Iterable
 
-from corolistener.core import passes, reactions
+from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, delegation, mastership, service_limits, standby
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import ledger_requests, orders
+from corolistener.core.operators import ledger_requests, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
@@ -104,7 +104,7 @@ def _fencing(s: State, now: Instant) -> Deadlines:
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that suspensions on this node are dispatched first."""
-    relocation.decide(s, now, lambda: orders.next_rows(s))
+    relocation.decide(s, now, lambda: vm_requests.next_rows(s))
     return migration.due(s) if s.role.acting else ()
 
 
@@ -137,7 +137,7 @@ def run(s: State, now: Instant) -> None:
     """Run all steps, and record when the next pass is due."""
     before = len(s.out.actions)
     s.pace.due = _next([at for step in STEPS for at in step(s, now)], now)
-    s.pace.silent = all(map(passes.ends_there, s.out.actions[before:]))
+    s.pace.last_pass_was_idle = all(map(pass_gate.ends_there, s.out.actions[before:]))
 
 
 def deadline(s: State) -> Instant | None:

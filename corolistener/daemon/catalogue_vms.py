@@ -109,7 +109,7 @@ VMS: dict[str, Entry] = {
     "vm-resumed": Entry(INFO, "A suspended VM was resumed.", fields=("vm", "generation")),
     "vm-started": Entry(INFO, "A VM has started on this node.", fields=("vm", "generation")),
     "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
-    "vm-stray": Entry(
+    "vm-rogue": Entry(
         WARNING,
         "A VM runs here, but the cluster has assigned it to another node.",
         "Destroy it here, or move the VM with `corolistener vm migrate`.",

@@ -173,12 +173,12 @@ def _tell_others() -> None:
     Nothing is sent if corosync is down or if a daemon is running on this node.
     """
     try:
-        _say_vacated()
+        _say_duties_released()
     except (CsError, OSError, TimeoutError) as error:
         _say(f"cannot notify the other nodes: {error}", logging.WARNING)
 
 
-def _say_vacated() -> None:
+def _say_duties_released() -> None:
     handle = cpg.Cpg()
     try:
         me = handle.local_nodeid()

@@ -14,7 +14,7 @@ from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Serving, Timing
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.questions import Questions
 from corolistener.core.status.node import RolledBack, Status
@@ -93,7 +93,7 @@ class Node:
         """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
         self.incarnation = secrets.token_hex(8)
         self.config = self._config(me, cluster)
-        lanes: dict[Family, Perform] = {
+        lanes: dict[LaneKind, Perform] = {
             "address": self.addresses.perform,
             "lock": self.locks.perform,
             "service": self.service.perform,
@@ -371,7 +371,7 @@ class Node:
         # Configure the addresses after the core, because this call may immediately report that the new cloud IP is present.
         self.addresses.configure(settings.address)
 
-    def _deadlines_ms(self) -> dict[Family, int]:
+    def _deadlines_ms(self) -> dict[LaneKind, int]:
         """Return the action timeout of each lane in ms, based on the current settings."""
         fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
@@ -385,8 +385,8 @@ class Node:
             return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
         return status
 
-    def objection(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        return self.core.objection(name, now(), uuid, sharing)
+    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
+        return self.core.reason_not_to_start(name, now(), uuid, sharing)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
         """Write the journal to a file in the state directory. Passwords are included only if `secrets` is True.

@@ -8,8 +8,8 @@ from functools import partial
 
 from corolistener.core.model.edits import AddNode, AddNodes, Change
 from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, OrderAsked
-from corolistener.core.protocol.requests import Policy, PolicyOrder
+from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade
+from corolistener.core.protocol.requests import Policy, PolicyRequest
 from corolistener.daemon.clock import now
 from corolistener.daemon.guarded import Guarded
 from corolistener.daemon.newcomers import NODES_MOST, Newcomers
@@ -74,8 +74,8 @@ class Operators:
                 return plan_frame(self.node.core, args)
             case "may-start":
                 return await self._may_start(*requests.start_in(args))
-            case _ if requests.orders(verb):
-                return await self._order(verb, args, peer, progress)
+            case _ if requests.is_request(verb):
+                return await self._request(verb, args, peer, progress)
             case "fence-confirm" | "panic" | "recover" | "open-ledger":
                 return await self._change_ledger(verb, args, peer, progress)
             case "prepare-restart":
@@ -88,18 +88,18 @@ class Operators:
             case _:
                 return await self.change(requests.change_of(verb, args), progress)
 
-    async def _order(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
+    async def _request(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
         """Pass an operator request to the core.
 
         As an exception, a policy change for an unmanaged VM on this node is written directly to the hypervisor.
         """
-        order = requests.order_of(verb, args, [entry.id for entry in self.node.status().nodes])
-        if isinstance(order, PolicyOrder) and (why := self.node.core.contradiction(order)):
+        request = requests.request_of(verb, args, [entry.id for entry in self.node.status().nodes])
+        if isinstance(request, PolicyRequest) and (why := self.node.core.contradiction(request)):
             raise RequestRefused("contradiction", why)
-        if isinstance(order, PolicyOrder) and self.edit is not None and order.name in dict(self.unmanaged()):
-            await self.edit(order.name, order.policy)
+        if isinstance(request, PolicyRequest) and self.edit is not None and request.name in dict(self.unmanaged()):
+            await self.edit(request.name, request.policy)
             return {"node": self.node.config.me}
-        fields = await self._ask(lambda number: OrderAsked(number, order, self._by(peer)), progress)
+        fields = await self._ask(lambda number: RequestMade(number, request, self._by(peer)), progress)
         return {"node": int(fields["node"]) if "node" in fields else None}
 
     async def _may_start(self, name: VmName, uuid: str, disks: tuple[str, ...]) -> Frame:
@@ -107,8 +107,8 @@ class Operators:
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
-        objection = partial(self.node.objection, name, uuid, sharing)
-        why = "" if await until(self.node.stepped, lambda: not objection(), MAY_S) else objection()
+        reason = partial(self.node.reason_not_to_start, name, uuid, sharing)
+        why = "" if await until(self.node.stepped, lambda: not reason(), MAY_S) else reason()
         return {"may": not why, "why": why}
 
     def _join_token(self, adds: int) -> Frame:

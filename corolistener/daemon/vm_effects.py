@@ -14,7 +14,7 @@ from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import EditVm, KeepDefinitions, ReadDefinition, Record, TicketedAction
 from corolistener.core.protocol.events import Event, Outcome, WatchdogArmed
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
 from corolistener.daemon.effects import Perform
 from corolistener.daemon.guarded import Guarded
@@ -112,9 +112,9 @@ class VmEffects:
             self.capacity = capacity
             self._changed()
 
-    def lanes(self) -> dict[Family, Perform]:
+    def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. Without a hypervisor, the `vm` lanes have no effect to run them."""
-        found: dict[Family, Perform] = {"fence": self.agents.perform, "watchdog": self.watchdog.perform}
+        found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self.watchdog.perform}
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
 
     def storing(self, ledger: Perform) -> Perform:

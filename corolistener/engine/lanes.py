@@ -27,12 +27,12 @@ from corolistener.core.protocol.actions import (
     Until,
 )
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.service_actions import BackgroundAction, FollowDatabase
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 
-DEADLINES_MS: dict[Family, int] = {
+DEADLINES_MS: dict[LaneKind, int] = {
     "address": 5_000,
     "lock": 5_000,
     "service": 60_000,

@@ -15,7 +15,7 @@ from corolistener.core.machine import Core
 from corolistener.core.model.config import Config
 from corolistener.core.protocol.actions import Action, Answer, Leave, Multicast, TicketedAction
 from corolistener.core.protocol.events import Event, Finished, Outcome, Result, SendingLost, TimePassed
-from corolistener.core.protocol.lanes import Family, family_of, lane_of
+from corolistener.core.protocol.lanes import LaneKind, lane_kind, lane_of
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.messages import Message
 from corolistener.engine.journal import Journal
@@ -62,10 +62,10 @@ class Pump:
     def __init__(
         self,
         config: Config,
-        effects: Mapping[Family, Effect],
+        effects: Mapping[LaneKind, Effect],
         ring: Ring,
         teller: Teller,
-        deadlines_ms: Mapping[Family, int] = DEADLINES_MS,
+        deadlines_ms: Mapping[LaneKind, int] = DEADLINES_MS,
     ) -> None:
         self.core = Core(config)
         self.journal = Journal(self.core)
@@ -195,8 +195,8 @@ class Pump:
         """Return the lane of an action. Lanes exist only while they are used: each VM and each fenced node has its own."""
         name = lane_of(action)
         if name not in self.lanes:
-            family = family_of(action)
-            self.lanes[name] = Lane(self.effects.get(family, NO_EFFECT), self.deadlines_ms[family], self._ended)
+            kind = lane_kind(action)
+            self.lanes[name] = Lane(self.effects.get(kind, NO_EFFECT), self.deadlines_ms[kind], self._ended)
         return self.lanes[name]
 
     def _say(self, message: Message, now: Instant) -> None:

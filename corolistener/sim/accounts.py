@@ -16,7 +16,7 @@ from corolistener.sim.conffile import cluster_of
 from corolistener.sim.votequorum import QuorumOptions
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 CPU_OVERCOMMIT = 16
@@ -130,7 +130,7 @@ def _in_most(nodes: tuple[NodeId, ...], device: bool, every: Voters, own: Voters
     return any(most(nodes, device, each._replace(nodes=each.nodes | known)) for each in lists)
 
 
-def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
+def taker(vm_world: "VmWorld", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
     """Return a member with room for this lost VM and for the VMs that must run on the same node; None if no member has room.
 
     A VM that should be running (`on` in its ledger row) uses capacity on each node that may have an instance of it (`holders`).
@@ -143,13 +143,13 @@ def taker(estate: "Estate", members: Collection[NodeId], ledger: Ledger, row: Pl
     if _contradictory(unit):
         return None
     able = (node for node in sorted(members) if node not in ledger.maintenance)
-    return next((node for node in able if _takes(estate, node, unit, there)), None)
+    return next((node for node in able if _takes(vm_world, node, unit, there)), None)
 
 
-def fits_on(estate: "Estate", ledger: Ledger, row: Placed, node: NodeId) -> bool:
+def fits_on(vm_world: "VmWorld", ledger: Ledger, row: Placed, node: NodeId) -> bool:
     """Return whether capacity and placement rules allow this VM on this node, given the placements of all other VMs."""
     others = [each for each in ledger.placements.values() if each.on and each is not row]
-    return _takes(estate, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
+    return _takes(vm_world, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
 
 
 def _lost(row: Placed, members: Collection[NodeId]) -> bool:
@@ -172,26 +172,26 @@ def _contradictory(unit: list[Vm]) -> bool:
     return len(set(groups)) < len(groups)
 
 
-def _takes(estate: "Estate", node: NodeId, unit: list[Vm], there: list[tuple[Vm, NodeId]]) -> bool:
+def _takes(vm_world: "VmWorld", node: NodeId, unit: list[Vm], there: list[tuple[Vm, NodeId]]) -> bool:
     mine = [vm for vm, at in there if at == node]
     together = frozenset[str]().union(*(vm.together for vm in unit))
     if any(at != node and vm.together & together for vm, at in there):
         return False
-    if not all(_may_run(estate, node, vm) for vm in unit):
+    if not all(_may_run(vm_world, node, vm) for vm in unit):
         return False
     if any(vm.apart & other.apart for vm in unit for other in mine):
         return False
-    return _has_room(estate, node, [*mine, *unit])
+    return _has_room(vm_world, node, [*mine, *unit])
 
 
-def _may_run(estate: "Estate", node: NodeId, vm: Vm) -> bool:
+def _may_run(vm_world: "VmWorld", node: NodeId, vm: Vm) -> bool:
     """Return whether the VM is allowed on this node, and the node reaches the VM's storage."""
-    return (vm.nodes is None or node in vm.nodes) and vm.storages <= estate.nodes[node].hypervisor.storages
+    return (vm.nodes is None or node in vm.nodes) and vm.storages <= vm_world.nodes[node].hypervisor.storages
 
 
-def _has_room(estate: "Estate", node: NodeId, every: list[Vm]) -> bool:
+def _has_room(vm_world: "VmWorld", node: NodeId, every: list[Vm]) -> bool:
     """Return whether the node's VM limit, CPUs and memory are enough for all these VMs."""
-    options = estate.options
+    options = vm_world.options
     within_limit = options.vm_limit is None or len(every) <= options.vm_limit
     enough_cpus = sum(vm.cpus for vm in every) <= options.cpus * CPU_OVERCOMMIT
     return within_limit and enough_cpus and sum(vm.memory_kib for vm in every) <= options.memory_of(node)

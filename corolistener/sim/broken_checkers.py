@@ -25,18 +25,18 @@ class BrokenChecker:
 
     def look(self) -> str | None:
         """Return the first violation, or None."""
-        world, estate = self.world, self.world.estate
-        if estate is None:
+        world, vm_world = self.world, self.world.vm_world
+        if vm_world is None:
             return None
         told, self.heard = world.told[self.heard :], len(world.told)
         for when, node, what in told:
             if what == "the watchdog bites" and node in self.calm and when - self.calm[node] > SETTLED_MS:
                 return f"node {node} is broken with all VMs suspended since {self.calm[node]}, and its watchdog bites"
-        for node, at in estate.nodes.items():
+        for node, at in vm_world.nodes.items():
             daemon = world.daemons.get(node)
             able = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None
             reached = at.hypervisor.listener is not None and not at.hypervisor.frozen and not at.hypervisor.jobs
-            if able and reached and not estate.executions.on(node):
+            if able and reached and not vm_world.executions.on(node):
                 self.calm.setdefault(node, world.heap.now)
             else:
                 self.calm.pop(node, None)

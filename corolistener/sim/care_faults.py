@@ -53,18 +53,18 @@ def _restart(world: "World", node: NodeId) -> None:
 
 def see(world: "World", node: NodeId) -> None:
     """If this node's settings differ from the common settings, restore the common settings and restart the daemon."""
-    estate = world.estate
-    if estate is not None and (node in estate.blind or node in estate.other_settings):
-        estate.blind.discard(node)
-        estate.other_settings.pop(node, None)
+    vm_world = world.vm_world
+    if vm_world is not None and (node in vm_world.blind or node in vm_world.other_settings):
+        vm_world.blind.discard(node)
+        vm_world.other_settings.pop(node, None)
         _restart(world, node)
 
 
 def _other_settings(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with settings that differ from those of the other nodes. `words`: KEY=VALUE."""
-    if world.estate is None or node not in world.daemons:
+    if world.vm_world is None or node not in world.daemons:
         return None
-    world.estate.other_settings[node] = (*USUAL, *(_setting(word) for word in words))
+    world.vm_world.other_settings[node] = (*USUAL, *(_setting(word) for word in words))
     _restart(world, node)
     return None
 
@@ -85,8 +85,8 @@ def _settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _begins(world: "World", node: NodeId, late: int) -> None:
-    if world.estate is not None:
-        world.estate.unmeasured.add(node)
+    if world.vm_world is not None:
+        world.vm_world.unmeasured.add(node)
         world.wait(partial(_connected, node), lambda _: world.heap.after(late, partial(_measured, world, node)))
     world.start_daemon(node)
 
@@ -98,17 +98,17 @@ def _connected(node: NodeId, world: "World") -> NodeId | None:
 
 def _unmeasured(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Stop the hypervisor from reporting the node's capacity."""
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    world.estate.unmeasured.add(node)
-    world.estate.measure(node)
+    world.vm_world.unmeasured.add(node)
+    world.vm_world.measure(node)
     return partial(_measured, world, node)
 
 
 def _measured(world: "World", node: NodeId) -> None:
-    if world.estate is not None:
-        world.estate.unmeasured.discard(node)
-        world.estate.measure(node)
+    if world.vm_world is not None:
+        world.vm_world.unmeasured.discard(node)
+        world.vm_world.measure(node)
 
 
 def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
@@ -155,10 +155,10 @@ def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with no hypervisor configured. With the argument `stopped`, also ask the daemon to leave 3 s later."""
-    estate = world.estate
-    if estate is None or node not in world.daemons:
+    vm_world = world.vm_world
+    if vm_world is None or node not in world.daemons:
         return None
-    estate.blind.add(node)
+    vm_world.blind.add(node)
     _restart(world, node)
     if words == ("stopped",):
         world.heap.after(3000, partial(world.ask_to_leave, node))
@@ -188,8 +188,8 @@ def _all_cut(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 def _not_installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a node on which the daemon is not installed yet: terminate the daemon and disarm the watchdog."""
     world.daemon_ends(node, None)
-    if world.estate is not None:
-        world.estate.nodes[node].watchdog.disarm()
+    if world.vm_world is not None:
+        world.vm_world.nodes[node].watchdog.disarm()
 
 
 def _installed(world: "World", node: NodeId, words: Sequence[str]) -> None:

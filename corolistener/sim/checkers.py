@@ -63,7 +63,7 @@ class Checker:
         self.settings = SettingsChecker(world)
         self.services = ServiceChecker(world)
         self.messages = MessageChecker(world)
-        self.vms = vm_checkers.VmChecker(world, world.estate) if world.estate is not None else None
+        self.vms = vm_checkers.VmChecker(world, world.vm_world) if world.vm_world is not None else None
 
     def look(self) -> None:
         """Run all checks. Raises Violated for the first violation."""
@@ -230,8 +230,8 @@ def unsettled(world: "World", partly: bool = False) -> str | None:
     if len(acting) != 1:
         return f"acting: {acting}"
     why = _member_unsettled(states) or _facts_missing(world, sorted(states), acting[0])
-    if why is None and world.estate is not None:
-        why = vm_settled.unsettled(world, world.estate, states)
+    if why is None and world.vm_world is not None:
+        why = vm_settled.unsettled(world, world.vm_world, states)
     return why
 
 
@@ -259,10 +259,10 @@ def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
     `absent` lists the nodes that operators have confirmed as permanently off.
     """
     states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
-    if world.estate is None or not absent:
+    if world.vm_world is None or not absent:
         return None
     missing = [node for node in world.machines if node not in absent and (node not in states or not states[node].quorate)]
-    return f"node {missing[0]} is not with the others" if missing else vm_settled.undone(world.estate, states, absent)
+    return f"node {missing[0]} is not with the others" if missing else vm_settled.undone(world.vm_world, states, absent)
 
 
 def _facts_missing(world: "World", nodes: list[NodeId], master: NodeId) -> str | None:

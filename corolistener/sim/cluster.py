@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import Checker
-from corolistener.sim.vms import Estate, VmOptions
+from corolistener.sim.vms import VmOptions, VmWorld
 from corolistener.sim.votequorum import QuorumOptions
 from corolistener.sim.world import Options, World
 
@@ -60,5 +60,5 @@ def world(
 def plug_in(world: World, vms: VmOptions | None) -> None:
     """Give the world new checkers, and enable VMs if `vms` is given. Must be called before the simulation starts."""
     if vms is not None:
-        world.estate = Estate(world, vms)
-    world.checker = Checker(world)  # checks VMs only if the estate already exists
+        world.vm_world = VmWorld(world, vms)
+    world.checker = Checker(world)  # checks VMs only if the VM world already exists

@@ -26,7 +26,7 @@ from corolistener.wire import ring
 NUMBERS: dict[type, str] = {
     **{kind: f"message {number}" for number, kind in ring.TYPES.items()},
     **{kind: f"change {number}" for number, kind in ring.CHANGES.items()},
-    **{kind: f"order {number}" for number, kind in ring.ORDERS.items()},
+    **{kind: f"order {number}" for number, kind in ring.REQUESTS.items()},
 }
 """The wire format's type numbers for classes that can appear in the same field. Field values alone would not distinguish these
 classes."""

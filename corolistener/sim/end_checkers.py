@@ -9,25 +9,25 @@ from corolistener.sim.vm_jobs import name_of
 from corolistener.sim.vm_times import CAUSE_MS
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 
-def started_again(world: "World", estate: "Estate", node: NodeId, action: StartVm | ResumeVm) -> str | None:
+def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
     """Return a violation if the daemon restarts a VM that its user shut down on this node and has not asked to start again.
 
     The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost
     before the shutdown event arrived, the daemon missed the event, so the start is allowed.
     """
     name = name_of(action)
-    down = estate.users.downs.get(name)
-    if not isinstance(action, StartVm) or down is None or down.node != node or estate.users.wanted.get(name):
+    down = vm_world.users.downs.get(name)
+    if not isinstance(action, StartVm) or down is None or down.node != node or vm_world.users.wanted.get(name):
         return None
-    if not action.vm.is_same(estate.users.vms[name].uuid):
+    if not action.vm.is_same(vm_world.users.vms[name].uuid):
         return None  # the recorded shutdown was that of an earlier VM with this name
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None
-    heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], estate.nodes[node].hypervisor
+    heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], vm_world.nodes[node].hypervisor
     if down.at < hypervisor.life_at <= heard_by + hypervisor.lag_ms:
         return None
     return f"StartVm({name}) on node {node}, where its user shut it down {world.heap.now - down.at} ms ago"

@@ -97,7 +97,7 @@ def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator
     for later in (6000, 8000):
         yield _hit(dice, nodes, now + later, "operator-fills", f"n{dice.choice([back, *rest])}")
     for later in (7000, 9000):
-        yield _hit(dice, nodes, now + later, "operator-excuses", f"n{back}", 60_000)
+        yield _hit(dice, nodes, now + later, "operator-drains", f"n{back}", 60_000)
     words = dice.choice((("backup", "2"), ("backup", "9"), ("snapshot", "1"), ("clone", f"n{away[0] if away else back}")))
     yield Entry(now + 13_000, "store-goes-back", f"n{back}", words, 50)
     for node in rest:

@@ -11,7 +11,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import UUID, Instance, image_of
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
 
 
 def image(ledger: Ledger, name: VmName) -> VmName:
@@ -20,26 +20,26 @@ def image(ledger: Ledger, name: VmName) -> VmName:
     return image_of(row.vm) if row is not None else name
 
 
-def instance_of(estate: "Estate", node: NodeId, image: VmName) -> Instance | None:
+def instance_of(vm_world: "VmWorld", node: NodeId, image: VmName) -> Instance | None:
     """Return a node's instance of a VM."""
-    instances = estate.nodes[node].hypervisor.instances.values()
+    instances = vm_world.nodes[node].hypervisor.instances.values()
     return next((instance for instance in instances if image_of(instance.vm) == image), None)
 
 
-def strange(estate: "Estate", node: NodeId, image: VmName) -> bool:
+def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
     """Return whether this instance is legitimately missing from the ledger.
 
     That is the case if the user or the settings exclude the VM from management, if the VM was renamed, or if another VM has the
     same name.
     """
-    instance, ledger = instance_of(estate, node, image), estate.newest()
+    instance, ledger = instance_of(vm_world, node, image), vm_world.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
         return False
-    hidden = instance.vm.name in estate.nodes[node].hypervisor.hidden
+    hidden = instance.vm.name in vm_world.nodes[node].hypervisor.hidden
     return instance.let_go or hidden or instance.vm.name in ledger.placements or instance.vm.uuid != UUID + instance.vm.name
 
 
-def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | None:
+def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
     """Return a violation if the action affects a VM that has the name of a ledger row but a different UUID.
 
     There is one exception: a node that has no lease, and whose stale ledger on disk does not list the name. Such a node cannot
@@ -47,36 +47,36 @@ def touches(estate: "Estate", node: NodeId, action: TicketedAction) -> str | Non
     """
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
-    instance, ledger = estate.nodes[node].hypervisor.instances.get(action.name), estate.newest()
+    instance, ledger = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest()
     if instance is None or not instance.vm.is_same(action.uuid) or ledger.row_of(instance.vm) is not None:
         return None
     row = ledger.placements.get(action.name)
     if row is None or isinstance(action, ResumeVm):
         return None
-    if isinstance(action, SuspendVm) and action.name not in estate.world.machines[node].memory.ledger.placements:
+    if isinstance(action, SuspendVm) and action.name not in vm_world.world.machines[node].memory.ledger.placements:
         return None
     return (
         f"{type(action).__name__}({action.name}) on node {node} touches {instance.vm.uuid}, and the ledger's is {row.vm.uuid}"
     )
 
 
-def _asked(estate: "Estate", name: VmName) -> bool:
+def _asked(vm_world: "VmWorld", name: VmName) -> bool:
     """Return whether a request to forget this VM is still waiting for its final answer."""
-    answered = {what.request for _, _, what in estate.world.told if isinstance(what, Answer) and what.done}
-    return any(vm == name and request not in answered for request, vm in estate.users.to_forget.items())
+    answered = {what.request for _, _, what in vm_world.world.told if isinstance(what, Answer) and what.done}
+    return any(vm == name and request not in answered for request, vm in vm_world.users.to_forget.items())
 
 
-def forgets(estate: "Estate", ledger: Ledger, rows: Rows) -> str | None:
+def forgets(vm_world: "VmWorld", ledger: Ledger, rows: Rows) -> str | None:
     """Return a violation if a VM's ledger row is removed without a valid reason.
 
     The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or is named by `vm forget`.
     """
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
-        row, users = ledger.placements.get(name), estate.users
+        row, users = ledger.placements.get(name), vm_world.users
         if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go:
             continue
-        if not row.on or users.just_down(name, estate.world.heap.now) or _asked(estate, name):
+        if not row.on or users.just_down(name, vm_world.world.heap.now) or _asked(vm_world, name):
             continue
-        return f"{name} is forgotten, and runs on {sorted(estate.executions.now.get(image_of(row.vm), {}))}"
+        return f"{name} is forgotten, and runs on {sorted(vm_world.executions.now.get(image_of(row.vm), {}))}"
     return None

@@ -17,7 +17,7 @@ from corolistener.sim.vm_changes import once_known
 from corolistener.sim.vm_faults import LONG, _named, _vm_words
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 RENAMED_MS = 700
@@ -30,11 +30,11 @@ def _restart(world: "World", node: NodeId) -> None:
 
 def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Exclude the VM from adoption in this node's settings, and restart the daemon with them."""
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    name, hidden = _named(world, node, words[0]), world.estate.nodes[node].hypervisor.hidden
+    name, hidden = _named(world, node, words[0]), world.vm_world.nodes[node].hypervisor.hidden
     hidden.add(name)
-    world.estate.users.hidden.add((node, name))
+    world.vm_world.users.hidden.add((node, name))
     _restart(world, node)
 
     def end() -> None:
@@ -46,10 +46,10 @@ def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate a user who marks the running VM as unmanaged in its metadata, and later removes the mark."""
-    if world.estate is None:
+    if world.vm_world is None:
         return None
     name = _named(world, node, words[0])
-    found = [each.hypervisor for each in world.estate.nodes.values() if name in each.hypervisor.instances]
+    found = [each.hypervisor for each in world.vm_world.nodes.values() if name in each.hypervisor.instances]
 
     def say(let_go: bool) -> None:
         for hypervisor in found:
@@ -57,31 +57,31 @@ def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
                 instance.let_go = let_go
                 hypervisor.changed(name)
 
-    estate = world.estate
+    vm_world = world.vm_world
 
     def end() -> None:
         say(False)
-        once_known(estate, name, lambda instance: not instance.let_go, partial(estate.users.let_go.discard, name))
+        once_known(vm_world, name, lambda instance: not instance.let_go, partial(vm_world.users.let_go.discard, name))
 
-    estate.users.let_go.add(name)
+    vm_world.users.let_go.add(name)
     say(True)
     return end
 
 
 def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate a user who creates and starts a different VM with the same name on this node."""
-    estate, name = world.estate, _named(world, node, words[0])
-    if estate is None or name not in estate.users.vms or not _able(estate, world, node):
+    vm_world, name = world.vm_world, _named(world, node, words[0])
+    if vm_world is None or name not in vm_world.users.vms or not _able(vm_world, world, node):
         return None
-    hypervisor = estate.nodes[node].hypervisor
+    hypervisor = vm_world.nodes[node].hypervisor
     if name in hypervisor.instances or name in hypervisor.defined:
         return None
-    twin = known_as(replace(estate.users.vms[name], uuid=uuid_of(f"{name}-twin-on-n{node}")))
+    twin = known_as(replace(vm_world.users.vms[name], uuid=uuid_of(f"{name}-twin-on-n{node}")))
     hypervisor.start_by_hand(twin, rogue=False)
 
     def end() -> None:
-        if estate is not None:
-            estate.users.ended.add(twin.uuid)
+        if vm_world is not None:
+            vm_world.users.ended.add(twin.uuid)
         end_twin(hypervisor, name, twin.uuid)
 
     return end
@@ -97,25 +97,25 @@ def end_twin(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
 
 def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who shuts the VM down, renames it, and starts it again on the same node."""
-    estate, name = world.estate, _named(world, node, words[0])
-    runs = sorted(estate.executions.now.get(name, {})) if estate is not None else []
-    if estate is None or name not in estate.users.vms or len(runs) != 1 or not _able(estate, world, runs[0]):
+    vm_world, name = world.vm_world, _named(world, node, words[0])
+    runs = sorted(vm_world.executions.now.get(name, {})) if vm_world is not None else []
+    if vm_world is None or name not in vm_world.users.vms or len(runs) != 1 or not _able(vm_world, world, runs[0]):
         return
-    hypervisor, new = estate.nodes[runs[0]].hypervisor, VmName(f"{name}-renamed")
+    hypervisor, new = vm_world.nodes[runs[0]].hypervisor, VmName(f"{name}-renamed")
     if name not in hypervisor.instances:
         return
-    vm = known_as(replace(estate.users.vms[name], name=new))
-    estate.users.shut_down.add(name)
-    estate.users.began.pop(name, None)
-    estate.users.wanted[name] = False
+    vm = known_as(replace(vm_world.users.vms[name], name=new))
+    vm_world.users.shut_down.add(name)
+    vm_world.users.began.pop(name, None)
+    vm_world.users.wanted[name] = False
     hypervisor.end_by_hand(name)
     hypervisor.define(name, "")
     hypervisor.define(new, vm.uuid)
 
     def again() -> None:
-        if estate is not None and _able(estate, world, runs[0]) and hypervisor.defined.get(new) == vm.uuid:
-            estate.users.vms[new] = vm
-            estate.start(new, runs[0])
+        if vm_world is not None and _able(vm_world, world, runs[0]) and hypervisor.defined.get(new) == vm.uuid:
+            vm_world.users.vms[new] = vm
+            vm_world.start(new, runs[0])
 
     world.heap.after(RENAMED_MS, again)
 
@@ -123,30 +123,30 @@ def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
 def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who undefines the running VM on all nodes."""
     name = _named(world, node, words[0])
-    if world.estate is not None:
-        for at in world.estate.nodes.values():
+    if world.vm_world is not None:
+        for at in world.vm_world.nodes.values():
             at.hypervisor.define(name, "")
 
 
 def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Enlarge the VM's definition beyond the size limit of the definition store, and later revert that change."""
-    estate, name = world.estate, _named(world, node, words[0])
-    if estate is None or name not in estate.users.vms:
+    vm_world, name = world.vm_world, _named(world, node, words[0])
+    if vm_world is None or name not in vm_world.users.vms:
         return None
 
     def write(definition: str) -> None:
-        for each in estate.nodes.values() if estate is not None else ():
+        for each in vm_world.nodes.values() if vm_world is not None else ():
             if (instance := each.hypervisor.instances.get(name)) is not None and instance.vm.uuid == uuid_of(name):
                 instance.vm = replace(instance.vm, definition=definition)
                 each.hypervisor.changed(name)
 
-    vms = estate.users.vms
+    vms = vm_world.users.vms
     write(BULKY + vms[name].definition)
     return lambda: write(vms[name].definition)
 
 
-def _able(estate: "Estate", world: "World", node: NodeId) -> bool:
-    hypervisor = estate.nodes[node].hypervisor
+def _able(vm_world: "VmWorld", world: "World", node: NodeId) -> bool:
+    hypervisor = vm_world.nodes[node].hypervisor
     return world.machines[node].powered and hypervisor.answers and not hypervisor.frozen
 
 

@@ -28,7 +28,7 @@ class InstallChecker:
     def look(self) -> str | None:
         """Return the first violation, or None."""
         world = self.world
-        if world.estate is None or world.checker.vms is None:
+        if world.vm_world is None or world.checker.vms is None:
             return None
         for node, daemon in world.daemons.items():
             if self.seen.get(node) is not daemon:
@@ -46,7 +46,7 @@ class InstallChecker:
     def _suspended(self, node: NodeId, action: SuspendVm) -> str | None:
         world = self.world
         daemon, checker = world.daemons.get(node), world.checker.vms
-        instance = world.estate.nodes[node].hypervisor.instances.get(action.name) if world.estate is not None else None
+        instance = world.vm_world.nodes[node].hypervisor.instances.get(action.name) if world.vm_world is not None else None
         if daemon is None or daemon.asked or daemon.poisoned or self.new.get(node) is not daemon:
             return None
         if checker is None or action.name in checker.named | checker.spoken or checker.leased.get(node) is daemon:

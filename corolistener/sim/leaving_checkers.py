@@ -6,32 +6,32 @@ from corolistener.core.model.rows import Placed
 from corolistener.ids import NodeId
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 
 def locked_at_farewell(world: "World", node: NodeId) -> str | None:
     """Return a violation if this node leaves gracefully while it still locks the image of a VM that other nodes may now
     start."""
-    estate, corosync = world.estate, world.totem.nodes.get(node)
-    if estate is None or corosync is None or len(corosync.group) < 2:
+    vm_world, corosync = world.vm_world, world.totem.nodes.get(node)
+    if vm_world is None or corosync is None or len(corosync.group) < 2:
         return None
     if node in world.daemons and world.daemons[node].pump.core.state.group.ring != corosync.ring.id:
         return None  # the daemon has not seen the new ring yet, so the members ignore its messages until it sends a Hello
-    ledger = estate.newest()
+    ledger = vm_world.newest()
     mine = world.daemons[node].pump.core.state.replica.ledger.placements if node in world.daemons else {}
     if ledger.panic is not None:
         return None
     for row in ledger.on(node):
         name = row.vm.name
         known = name in mine and node in mine[name].holders and mine[name].on and not mine[name].frozen
-        if known and _blocks_start(estate, node, row):
+        if known and _blocks_start(vm_world, node, row):
             return f"node {node} says farewell and keeps the image of {name} open, which the others may start now"
     return None
 
 
-def _blocks_start(estate: "Estate", node: NodeId, row: Placed) -> bool:
+def _blocks_start(vm_world: "VmWorld", node: NodeId, row: Placed) -> bool:
     """Return whether the node has an instance of this VM that it must destroy so that other nodes can start the VM."""
-    instance = estate.nodes[node].hypervisor.instances.get(row.vm.name)
-    exempt = instance is None or instance.arriving or row.frozen or not row.on or row.vm.name in estate.users.doubled
+    instance = vm_world.nodes[node].hypervisor.instances.get(row.vm.name)
+    exempt = instance is None or instance.arriving or row.frozen or not row.on or row.vm.name in vm_world.users.doubled
     return not exempt and row.node == node and not row.to

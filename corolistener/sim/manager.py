@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import TicketedAction
-from corolistener.core.protocol.events import OrderAsked, Outcome, Result
-from corolistener.core.protocol.requests import StartOrder
+from corolistener.core.protocol.events import Outcome, RequestMade, Result
+from corolistener.core.protocol.requests import StartRequest
 from corolistener.core.protocol.service_actions import RelocateVms
 from corolistener.ids import NodeId
 
@@ -35,4 +35,4 @@ def _start(world: "World", at: NodeId, row: Placed, action: RelocateVms) -> None
         return  # like the shipped hook, skip a VM that an operator has stopped in the meantime
     for node in reversed(action.nodes):
         world.requests += 1
-        daemon.take(OrderAsked(world.requests, StartOrder(row.vm.name, node.id), "manager"))
+        daemon.take(RequestMade(world.requests, StartRequest(row.vm.name, node.id), "manager"))

@@ -14,7 +14,7 @@ from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.vm_jobs import name_of
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 WINDOW_MS, RESUMES_MOST = 20_000, 9
@@ -26,8 +26,8 @@ BUSY_MS = NEWS_MS[2] + 200
 class Pauses:
     """Checks the requests for VMs that are paused."""
 
-    def __init__(self, world: "World", estate: "Estate") -> None:
-        self.world, self.estate = world, estate
+    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
+        self.world, self.vm_world = world, vm_world
         self.resumes: dict[tuple[NodeId, VmName, object], list[int]] = defaultdict(list)
         self.instance: dict[tuple[NodeId, VmName], object] = {}
 
@@ -36,14 +36,14 @@ class Pauses:
         if not isinstance(action, ResumeVm):
             return None
         name, now = name_of(action), self.world.heap.now
-        hypervisor, daemon = self.estate.nodes[node].hypervisor, self.world.daemons[node]
+        hypervisor, daemon = self.vm_world.nodes[node].hypervisor, self.world.daemons[node]
         instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
         if instance is None:
             return None
         told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
         if not instance.running and instance.pause is Pause.BUSY and now > told:
             return f"{what}, which its hypervisor has been busy with for {now - instance.since} ms"
-        rest = self.estate.users.paused.get(name)
+        rest = self.vm_world.users.paused.get(name)
         known = rest is not None and rest.sure and (rest.daemon is daemon or instance.labelled)
         if rest is not None and known and rest.instance is instance and not instance.running:
             return f"{what}, which its user has suspended"
@@ -53,11 +53,11 @@ class Pauses:
         """Return a violation if too many resumes in a row were followed by an I/O error. The count starts again when the VM has
         crashed and was started again."""
         times = self.resumes[node, name, daemon]
-        instance = self.estate.nodes[node].hypervisor.instances.get(name)
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         if self.instance.get((node, name)) is not instance:
             self.instance[node, name] = instance
             times.clear()
-        failed = [at for at, each in self.estate.nodes[node].hypervisor.stumbles if each == name]
+        failed = [at for at, each in self.vm_world.nodes[node].hypervisor.stumbles if each == name]
         times[:] = [at for at in times if at > now - WINDOW_MS] + [now]
         in_vain = [at for at in failed if at > now - WINDOW_MS]
         if min(len(times), len(in_vain)) > RESUMES_MOST:

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Make the storage full for this node, or for every node if the argument is `all`."""
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    places = [at.hypervisor for other, at in world.estate.nodes.items() if words or other == node]
+    places = [at.hypervisor for other, at in world.vm_world.nodes.items() if words or other == node]
     for each in places:
         each.full = True
         for name in sorted(each.instances):
@@ -33,15 +33,15 @@ def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
 
 def _busy(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who dumps a VM or saves it to a file. The VM is paused for a while and then resumes automatically."""
-    if world.estate is not None:
-        for at in world.estate.nodes.values():
+    if world.vm_world is not None:
+        for at in world.vm_world.nodes.values():
             at.hypervisor.be_busy(named(world, node, words[0]), world.chance.vary(5000, 100, 50_000))
 
 
 def _panics(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate the crash of a guest whose definition has on_crash=preserve."""
-    if world.estate is not None:
-        for at in world.estate.nodes.values():
+    if world.vm_world is not None:
+        for at in world.vm_world.nodes.values():
             at.hypervisor.suspend_by_hand(named(world, node, words[0]), Pause.PANICKED)
 
 

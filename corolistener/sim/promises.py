@@ -26,8 +26,8 @@ class Promises:
     def broken(self, node: NodeId, action: StartVm | ResumeVm) -> str | None:
         """Return why this action is forbidden on this node, or None."""
         name, what = name_of(action), f"{type(action).__name__}({name_of(action)}) on node {node}"
-        daemon, estate = self.world.daemons[node], self.world.estate
-        instance = estate.nodes[node].hypervisor.instances.get(name) if estate is not None else None
+        daemon, vm_world = self.world.daemons[node], self.world.vm_world
+        instance = vm_world.nodes[node].hypervisor.instances.get(name) if vm_world is not None else None
         if isinstance(action, ResumeVm) and instance is not None and instance.arriving:
             return f"{what}, where half of its memory is"
         speaker, message = self.told.get(node, (None, Inventory()))

@@ -309,8 +309,8 @@ class Teller(VmVerbs, FaultVerbs):
 
     def do_works(self, name: str, what: str) -> None:
         self.w.machines[self._node(name)].hung.discard(what)
-        if self.w.estate is not None:
-            self.w.estate.go_on(self._node(name))
+        if self.w.vm_world is not None:
+            self.w.vm_world.go_on(self._node(name))
 
     def do_reload(self, name: str, state: str) -> None:
         self.w.machines[self._node(name)].reload_refused = state == "refused"

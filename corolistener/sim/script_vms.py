@@ -21,15 +21,15 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
-    FenceOrder,
-    ForgetOrder,
-    MaintenanceOrder,
-    MoveOrder,
-    Order,
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    OperatorRequest,
     Policy,
-    PolicyOrder,
-    StartOrder,
-    StopOrder,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
 )
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import cluster
@@ -37,7 +37,7 @@ from corolistener.sim.agents import Manner
 from corolistener.sim.identity_faults import IDENTITY_FAULTS
 from corolistener.sim.start_faults import cold_start
 from corolistener.sim.store_faults import goes_back
-from corolistener.sim.vms import STORAGE, Estate, read_options, read_vm, span_ms
+from corolistener.sim.vms import STORAGE, VmWorld, read_options, read_vm, span_ms
 from corolistener.sim.world import World
 
 LATE_MS = 1000
@@ -87,10 +87,10 @@ class VmVerbs:
     extra: list[str]
 
     @property
-    def estate(self) -> Estate:
-        if self.world is None or self.world.estate is None:
+    def vm_world(self) -> VmWorld:
+        if self.world is None or self.world.vm_world is None:
             raise ValueError("a story with VMs says `vms` after `nodes`")
-        return self.world.estate
+        return self.world.vm_world
 
     def do_vms(self, *words: str) -> None:
         """Enable VMs in the simulated cluster.
@@ -115,26 +115,26 @@ class VmVerbs:
         for name in map(VmName, plain[:at]):
             if verb == "create":
                 assert node is not None
-                self.estate.create(read_vm(name, options), node)
+                self.vm_world.create(read_vm(name, options), node)
             else:
                 self._by_hand(verb, name, node)
 
     def _by_hand(self, verb: str, name: VmName, node: NodeId | None) -> None:
-        estate = self.estate
+        vm_world = self.vm_world
         if verb == "stop":
-            estate.shut_down(name)
+            vm_world.shut_down(name)
             return
         if node is None:
             raise ValueError(f"vm {verb} NAME on NODE")
         match verb:
             case "start":
-                estate.start(name, node)
+                vm_world.start(name, node)
             case "suspend":
-                estate.suspend(name)
+                vm_world.suspend(name)
             case "destroy" | "crash":
-                estate.nodes[node].hypervisor.end_by_hand(name, by_user=verb == "destroy")
+                vm_world.nodes[node].hypervisor.end_by_hand(name, by_user=verb == "destroy")
             case "vanish":
-                estate.shut_down(name, LATE_MS)
+                vm_world.shut_down(name, LATE_MS)
             case _:
                 raise ValueError(f"nobody can {verb!r} a vm")
 
@@ -142,28 +142,28 @@ class VmVerbs:
         """Stop or start a node's hypervisor: `hypervisor n1 stop|start`."""
         if state not in ("stop", "start"):
             raise ValueError("a hypervisor can stop or start")
-        self.estate.stop_hypervisor(_node(name)) if state == "stop" else self.estate.start_hypervisor(_node(name))
+        self.vm_world.stop_hypervisor(_node(name)) if state == "stop" else self.vm_world.start_hypervisor(_node(name))
 
     def do_agent(self, name: str, *words: str) -> None:
         """Set how the fence agent for a node behaves: `agent n3 works|fails|hangs|times-out [3s]`."""
-        agent = self.estate.nodes[_node(name)].agent
+        agent = self.vm_world.nodes[_node(name)].agent
         agent.manner = Manner(words[0])
         agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
 
     def do_watchdog(self, name: str, state: str) -> None:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
         cluster relies on the reset."""
-        self.estate.nodes[_node(name)].watchdog.works = state == "works"
+        self.vm_world.nodes[_node(name)].watchdog.works = state == "works"
 
     def do_storage(self, name: str, state: str) -> None:
         """Remove or restore a node's access to the shared storage: `storage n1 lost|back`."""
-        storages = self.estate.nodes[_node(name)].hypervisor.storages
+        storages = self.vm_world.nodes[_node(name)].hypervisor.storages
         storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
 
     def do_lacks(self, name: str, *needs: str) -> None:
         """Set the resources that VMs need and this node lacks: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
-        self.estate.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
-        self.estate.measure(_node(name))
+        self.vm_world.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
+        self.vm_world.measure(_node(name))
 
     def do_memory(self, name: str, state: str) -> None:
         """Fill or free the disk that stores the ledger: `memory n1 full|room`."""
@@ -175,26 +175,26 @@ class VmVerbs:
         flag, node, _, at = words
         if flag != "--confirm":
             raise ValueError("fence --confirm NODE at NODE")
-        self.estate.confirm(_node(at), _node(node))
+        self.vm_world.confirm(_node(at), _node(node))
 
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
-        `order n1 stop VM [force]`, `order n1 wish VM priority=5`, `order n1 excuse n3 [drain]`, `order n1 readmit n3`,
+        `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain]`, `order n1 readmit n3`,
         `order n1 fence n3`."""
         node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
-        orders: dict[str, Callable[[], Order]] = {
-            "move": lambda: MoveOrder(VmName(what), node, "cold" not in words),
-            "start": lambda: StartOrder(VmName(what), node),
-            "stop": lambda: StopOrder(VmName(what), "force" in words),
-            "wish": lambda: PolicyOrder(VmName(what), Policy(priority=int(words[0].removeprefix("priority=")))),
-            "excuse": lambda: MaintenanceOrder(_node(what), drain="drain" in words),
-            "readmit": lambda: MaintenanceOrder(_node(what), on=False),
-            "fence": lambda: FenceOrder(_node(what)),
-            "forget": lambda: ForgetOrder(VmName(what)),
+        requests: dict[str, Callable[[], OperatorRequest]] = {
+            "move": lambda: MoveRequest(VmName(what), node, "cold" not in words),
+            "start": lambda: StartRequest(VmName(what), node),
+            "stop": lambda: StopRequest(VmName(what), "force" in words),
+            "policy": lambda: PolicyRequest(VmName(what), Policy(priority=int(words[0].removeprefix("priority=")))),
+            "maintenance": lambda: MaintenanceRequest(_node(what), drain="drain" in words),
+            "readmit": lambda: MaintenanceRequest(_node(what), on=False),
+            "fence": lambda: FenceRequest(_node(what)),
+            "forget": lambda: ForgetRequest(VmName(what)),
         }
-        if verb not in orders:
-            raise ValueError(f"nobody can order {verb!r}: {', '.join(orders)}")
-        self.estate.order(_node(name), orders[verb]())
+        if verb not in requests:
+            raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
+        self.vm_world.request(_node(name), requests[verb]())
 
     def do_cold_start(self, *words: str) -> None:
         """Cut the power of all nodes and restore it: `cold-start n1 n2 n3+8000`, where n3 needs 8 s longer to boot. With
@@ -209,14 +209,14 @@ class VmVerbs:
         IDENTITY_FAULTS[fault].strike(self.world, _node(name), words)
 
     def do_panic(self, name: str, *reason: str) -> None:
-        self.estate.alarm(_node(name), calm=False, reason=" ".join(reason))
+        self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason))
 
     def do_recover(self, name: str, *words: str) -> None:
         """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open with the replicas that are available."""
         if words == ("ledger",):
-            self.estate.open_ledger(_node(name))
+            self.vm_world.open_ledger(_node(name))
         else:
-            self.estate.alarm(_node(name), calm=True)
+            self.vm_world.alarm(_node(name), calm=True)
 
     def do_store(self, name: str, *words: str) -> None:
         """Cut the node's power and replace its ledger file: `store n1 backup 5`, `... snapshot 1`, `... clone n2`, `... another
@@ -227,8 +227,8 @@ class VmVerbs:
 
     def show_vms(self) -> None:
         """Show one line for each VM: its placement, and the instances that really exist."""
-        ledger = self.estate.newest()
-        names = sorted({*self.estate.users.vms, *ledger.placements})
+        ledger = self.vm_world.newest()
+        names = sorted({*self.vm_world.users.vms, *ledger.placements})
         for name in names:
             row = ledger.placements.get(name)
             where = "in nobody's care" if row is None else f"placed on n{row.node} generation={row.generation}"
@@ -237,7 +237,7 @@ class VmVerbs:
                 where += " shut down" * (not row.on) + f" frozen: {row.frozen}" * bool(row.frozen)
             instances = [
                 f"{'runs' if instance.running else 'suspended'} on n{node} generation={instance.generation}"
-                for node, at in sorted(self.estate.nodes.items())
+                for node, at in sorted(self.vm_world.nodes.items())
                 if (instance := at.hypervisor.instances.get(name)) is not None
             ]
             self.extra.append(f"{name}: {where}; {', '.join(instances) or 'no instance'}")

@@ -296,8 +296,8 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()
         service_faults.restore(world, node)
-        if world.estate is not None:
-            world.estate.go_on(node)  # first record when the hypervisor recovered: checkers count timeouts from then
+        if world.vm_world is not None:
+            world.vm_world.go_on(node)  # first record when the hypervisor recovered: checkers count timeouts from then
         if not machine.device:
             machine.device = True
             world.observe(node, DeviceCame())
@@ -309,8 +309,8 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         world.start_corosync(node)
         world.start_daemon(node)
         care_faults.see(world, node)
-    if world.estate is not None:
-        world.estate.heal()
+    if world.vm_world is not None:
+        world.vm_world.heal()
     world.changed()  # the checkers must see a ring that is intact again, even if another ring soon replaces it
 
 
@@ -320,8 +320,8 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
     why: str | None = "not looked"
     for _ in range(HEALED_MS // 500):
         world.pass_time(500)
-        if world.estate is not None:
-            world.estate.keep_up(absent)
+        if world.vm_world is not None:
+            world.vm_world.keep_up(absent)
         for node in world.machines:  # like systemd, restart any corosync that exited (stale config) and any dead daemon
             world.start_corosync(node)
             world.start_daemon(node)

@@ -36,8 +36,8 @@ class SettingsChecker:
 
     def look(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
-        estate = self.world.estate
-        if estate is None or not estate.other_settings:
+        vm_world = self.world.vm_world
+        if vm_world is None or not vm_world.other_settings:
             return None
         for node, state in able.items():
             shown = self.world.daemons[node].pump.core.status(Instant(self.world.heap.now)).differences

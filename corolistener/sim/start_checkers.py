@@ -44,7 +44,7 @@ class StartChecker:
     def fenced(self, by: NodeId, node: NodeId) -> str | None:
         """Return a violation if it is too early for the node `by` to fence `node`; otherwise None."""
         machine, grace_ms = self.world.machines[node], self.world.options.timing.start_grace_ms
-        if self.world.estate is not None and node in self.world.estate.to_fence:
+        if self.world.vm_world is not None and node in self.world.vm_world.to_fence:
             return None  # no grace period applies to a fence that an operator requested
         if not machine.powered or not machine.booting or node in self.seen:
             return None

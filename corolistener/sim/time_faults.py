@@ -23,9 +23,9 @@ def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo
     """Suspend a node that is itself a virtual machine, including its clock, timers and watchdog. The node later resumes as if
     no time had passed."""
     daemon = world.daemons.get(node)
-    if world.estate is None or not world.estate.options.weak or daemon is None or daemon.paused:
+    if world.vm_world is None or not world.vm_world.options.weak or daemon is None or daemon.paused:
         return None
-    watchdog, since = world.estate.nodes[node].watchdog, world.heap.now
+    watchdog, since = world.vm_world.nodes[node].watchdog, world.heap.now
     machine = world.machines[node]
     boot = machine.boot
     watchdog.hold()
@@ -50,9 +50,15 @@ def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo 
     corosync hangs on the node, so the node drops out of the ring but keeps acting under its lease. The operator confirms that
     the node is off, and cuts the power only some seconds later.
     """
-    estate, machine = world.estate, world.machines[node]
+    vm_world, machine = world.vm_world, world.machines[node]
     daemon = world.daemons.get(node)
-    if estate is None or daemon is None or not daemon.responsive or machine.hung or not estate.nodes[node].hypervisor.answers:
+    if (
+        vm_world is None
+        or daemon is None
+        or not daemon.responsive
+        or machine.hung
+        or not vm_world.nodes[node].hypervisor.answers
+    ):
         return None  # skip the fault: an early confirmation is safe only if the node can still release its duties by itself
     if node not in world.totem.nodes or not world.totem.quorate(node):
         return None
@@ -63,7 +69,7 @@ def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo 
         lost = [n for n in witness if world.totem.quorate(n) and node not in world.daemons[n].pump.core.state.group.ring_nodes]
         if lost:
             for each in lost:
-                estate.confirm(each, node)
+                vm_world.confirm(each, node)
             world.heap.after(int(words[0]), partial(world.power_off, node))
         elif left:
             world.heap.after(LOOK_MS, partial(speak, left - 1))

@@ -13,20 +13,27 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import Instance
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
 
 KNOWN_MS, LOOK_MS = 4000, 200
 REVISED = "-at-"
 """Separates a definition's hash from the time of its last change."""
 
 
-def once_known(estate: "Estate", name: VmName, shows: Callable[[Instance], bool], then: Callable[[], None]) -> None:
+def once_known(vm_world: "VmWorld", name: VmName, shows: Callable[[Instance], bool], then: Callable[[], None]) -> None:
     """Call `then` as soon as the VM's only instance has satisfied `shows` for KNOWN_MS in an undisturbed cluster."""
-    heap = estate.world.heap
+    heap = vm_world.world.heap
 
     def look(since: int) -> None:
-        found = [(node, at.hypervisor.instances[name]) for node, at in estate.nodes.items() if name in at.hypervisor.instances]
-        if len(found) != 1 or not shows(found[0][1]) or not _visible(estate, *found[0]) or not _records(estate, found[0][0]):
+        found = [
+            (node, at.hypervisor.instances[name]) for node, at in vm_world.nodes.items() if name in at.hypervisor.instances
+        ]
+        if (
+            len(found) != 1
+            or not shows(found[0][1])
+            or not _visible(vm_world, *found[0])
+            or not _records(vm_world, found[0][0])
+        ):
             since = heap.now
         if heap.now - since >= KNOWN_MS:
             then()
@@ -36,18 +43,18 @@ def once_known(estate: "Estate", name: VmName, shows: Callable[[Instance], bool]
     look(heap.now)
 
 
-def _visible(estate: "Estate", node: NodeId, instance: Instance) -> bool:
+def _visible(vm_world: "VmWorld", node: NodeId, instance: Instance) -> bool:
     """Return whether the instance is managed, runs where it is placed, and is observed by a daemon."""
-    hypervisor, ledger = estate.nodes[node].hypervisor, estate.newest()
+    hypervisor, ledger = vm_world.nodes[node].hypervisor, vm_world.newest()
     row = ledger.row_of(instance.vm)
     if row is None or row.node != node or ledger.panic is not None:
         return False
     return instance.running and hypervisor.listener is not None and not hypervisor.observed(instance).unmanaged
 
 
-def _records(estate: "Estate", node: NodeId) -> bool:
+def _records(vm_world: "VmWorld", node: NodeId) -> bool:
     """Return whether the node is in a view that has a master, and whose members can all commit changes of the ledger."""
-    world, master = estate.world, False
+    world, master = vm_world.world, False
     for member in world.daemons[node].pump.core.state.group.present if node in world.daemons else ():
         daemon = world.daemons.get(member)
         if daemon is None or not daemon.responsive or daemon.machine.memory.full or not world.totem.hears(node, member):
@@ -59,12 +66,12 @@ def _records(estate: "Estate", node: NodeId) -> bool:
     return master
 
 
-def stale(estate: "Estate", node: NodeId, action: StartVm | ResumeVm) -> str | None:
+def stale(vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
     """Return a violation if a VM is started from a definition that is older than a change that the cluster must know."""
     if not isinstance(action, StartVm):
         return None
     vm = action.vm
-    changed = estate.users.redefined.get((vm.name, vm.uuid), 0)
+    changed = vm_world.users.redefined.get((vm.name, vm.uuid), 0)
     if int(vm.definition.partition(REVISED)[2] or 0) < changed:
         return f"StartVm({vm.name}) on node {node} from a definition that was replaced at {changed} ms"
     return None

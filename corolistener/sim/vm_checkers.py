@@ -28,7 +28,7 @@ from corolistener.sim.start_checkers import StartChecker
 from corolistener.sim.vm_jobs import kind_of, name_of
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import Daemon, World
 
 BY_HAND_MS = 5000
@@ -42,8 +42,8 @@ FEW, SELDOM = 12, 16
 class VmChecker:
     """Checks a simulated cluster with VMs. `wrong` holds the first violation, which `Checker.look` raises."""
 
-    def __init__(self, world: "World", estate: "Estate") -> None:
-        self.world, self.estate = world, estate
+    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
+        self.world, self.vm_world = world, vm_world
         self.wrong: str | None = None
         self.lease_until: dict[NodeId, int] = {}
         self.unleased: dict[NodeId, int] = {}
@@ -75,7 +75,7 @@ class VmChecker:
         self.nobodys: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.starts = StartChecker(world)
-        self.pauses = Pauses(world, estate)
+        self.pauses = Pauses(world, vm_world)
 
     def found(self, why: str | None) -> None:
         if self.wrong is None:
@@ -97,8 +97,8 @@ class VmChecker:
 
     def _runs_once(self) -> None:
         """Check that no VM runs on two nodes at the same time."""
-        for name in self.estate.executions.twice:
-            where = self.estate.executions.now[name].values()
+        for name in self.vm_world.executions.twice:
+            where = self.vm_world.executions.now[name].values()
             lawful = [each for each in where if not each.rogue and not self._astray(each)]
             if len(lawful) > 1:
                 self.found(f"{name} runs on nodes {', '.join(str(each.node) for each in where)}")
@@ -110,10 +110,10 @@ class VmChecker:
 
     def _astray(self, each: Interval) -> bool:
         """Return whether `each` is a duplicate instance that a user started on a node on which the VM is not placed."""
-        if not each.by_hand or each.vm not in self.estate.users.doubled:
+        if not each.by_hand or each.vm not in self.vm_world.users.doubled:
             return False
-        instance = identity_checkers.instance_of(self.estate, each.node, each.vm)
-        row = self.estate.newest().row_of(instance.vm) if instance is not None else None
+        instance = identity_checkers.instance_of(self.vm_world, each.node, each.vm)
+        row = self.vm_world.newest().row_of(instance.vm) if instance is not None else None
         return row is not None and each.node not in row.holders
 
     def _known_since(self, name: VmName, each: Interval) -> int:
@@ -131,13 +131,13 @@ class VmChecker:
             return self.world.heap.now
         if daemon is not None and not self._on_disks(daemon.pump.core.state, name):
             self.vague[name, each.node] = self.world.heap.now
-        others = () if row is not None and each.node not in row.holders else self.estate.executions.now[name].values()
+        others = () if row is not None and each.node not in row.holders else self.vm_world.executions.now[name].values()
         return max(self.vague.get((name, each.node), 0), *map(self._able_since, (each, *others)))
 
     def _able_since(self, each: Interval) -> int:
         """Return the time since which the node's daemon has been able to stop this instance, or now if it is still unable."""
         node, now = each.node, self.world.heap.now
-        daemon, hypervisor = self.world.daemons.get(node), self.estate.nodes[node].hypervisor
+        daemon, hypervisor = self.world.daemons.get(node), self.vm_world.nodes[node].hypervisor
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen:
             return now
         if any(kind_of(job.action) in ("vm-suspend", "vm-stop") for job in hypervisor.jobs.get(each.vm, ())):
@@ -167,10 +167,10 @@ class VmChecker:
                     self.unleased.pop(node, None)
                     continue
             self.unleased.setdefault(node, now)
-        suspects = {node for node in self.estate.nodes if self.lease_until.get(node, 0) <= now or node in self.unleased}
+        suspects = {node for node in self.vm_world.nodes if self.lease_until.get(node, 0) <= now or node in self.unleased}
         for node in sorted(suspects):
-            for each in self.estate.executions.on(node):
-                if self.unheard_of(each) or identity_checkers.strange(self.estate, node, each.vm):
+            for each in self.vm_world.executions.on(node):
+                if self.unheard_of(each) or identity_checkers.strange(self.vm_world, node, each.vm):
                     self.nobodys[node, each.vm] = now
                     continue
                 self._stops_in_time(each)
@@ -178,7 +178,7 @@ class VmChecker:
     def _stops_in_time(self, each: Interval) -> None:
         """Check the deadlines of the watchdog and of the daemon for a managed VM that runs without a lease."""
         node, now, timing = each.node, self.world.heap.now, self.world.options.timing
-        watchdog = self.estate.nodes[node].watchdog
+        watchdog = self.vm_world.nodes[node].watchdog
         managed_since = self.nobodys.get((node, each.vm), 0)
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
         over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
@@ -197,11 +197,11 @@ class VmChecker:
         - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
         - The VM has never been reported by a daemon, or the daemon on its node has never held a lease.
         """
-        instance, daemon = self.estate.nodes[each.node].hypervisor.instances.get(each.vm), self.world.daemons.get(each.node)
+        instance, daemon = self.vm_world.nodes[each.node].hypervisor.instances.get(each.vm), self.world.daemons.get(each.node)
         unlabelled = instance is not None and instance.generation == 0
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
         named = each.vm in (mine.placements if each.by_hand else self.named)
-        blind = each.node in self.estate.blind  # a daemon without a configured hypervisor reports no VMs
+        blind = each.node in self.vm_world.blind  # a daemon without a configured hypervisor reports no VMs
         untold = blind or each.vm not in self.spoken
         unknown = not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
         return unlabelled and unknown
@@ -210,12 +210,12 @@ class VmChecker:
 
     def before(self, machine: Machine, action: TicketedAction) -> None:
         """Check an action before an external system receives it."""
-        self.found(identity_checkers.touches(self.estate, machine.id, action))
+        self.found(identity_checkers.touches(self.vm_world, machine.id, action))
         match action:
             case StartVm() | ResumeVm():
                 self.found(self.promises.broken(machine.id, action))
-                self.found(started_again(self.world, self.estate, machine.id, action))
-                self.found(vm_changes.stale(self.estate, machine.id, action))
+                self.found(started_again(self.world, self.vm_world, machine.id, action))
+                self.found(vm_changes.stale(self.vm_world, machine.id, action))
                 self.found(self.pauses.broken(machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placed_for_good(machine.id, name_of(action), type(action).__name__)
@@ -230,31 +230,31 @@ class VmChecker:
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog under a lease that it has not")
             case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # skip a daemon that just resumed
-                for each in self.estate.executions.on(machine.id):
-                    if self.unheard_of(each) or identity_checkers.strange(self.estate, machine.id, each.vm):
+                for each in self.vm_world.executions.on(machine.id):
+                    if self.unheard_of(each) or identity_checkers.strange(self.vm_world, machine.id, each.vm):
                         continue
                     told = max(
                         each.since,
                         self.world.checker.back.get(machine.id, 0),
-                        self.estate.nodes[machine.id].hypervisor.able_at,
+                        self.vm_world.nodes[machine.id].hypervisor.able_at,
                     )
                     if machine.id not in self.world.checker.away and self.world.heap.now > told + NEWS_MS:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
 
     def _in_nobodys_care(self, node: NodeId, name: VmName) -> bool:
         """Return whether the instance exists and its VM has never been in any ledger."""
-        instance = self.estate.nodes[node].hypervisor.instances.get(name)
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         return (
             instance is not None
             and image_of(instance.vm) not in self.placed
-            and self.estate.newest().row_of(instance.vm) is None
+            and self.vm_world.newest().row_of(instance.vm) is None
         )
 
     def created(self, node: NodeId, action: StartVm) -> None:
         """Check that the daemon creates each instance in the suspended state, because the lease must be checked again before
         the VM runs. Instances that were started by hand have no generation label and are ignored."""
-        name, instance = action.vm.name, self.estate.nodes[node].hypervisor.instances.get(action.vm.name)
-        runs = self.estate.executions.now.get(image_of(action.vm), {}).get(node)
+        name, instance = action.vm.name, self.vm_world.nodes[node].hypervisor.instances.get(action.vm.name)
+        runs = self.vm_world.executions.now.get(image_of(action.vm), {}).get(node)
         ours = instance is not None and instance.generation == action.generation
         if ours and runs is not None and runs.since == self.world.heap.now:
             self.found(f"{name} was created running on node {node}")
@@ -263,10 +263,10 @@ class VmChecker:
         """Before a VM starts, check that no other node runs the VM or is about to resume it. The cluster must ensure this by
         obtaining a proof for every node that held the VM before."""
         row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
-        for other, each in self.estate.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
+        for other, each in self.vm_world.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
             if other != node and not each.rogue and not self._astray(each):
                 self.found(f"{what}({name}) on node {node} while it runs on node {other}")
-        for other, at in self.estate.nodes.items():
+        for other, at in self.vm_world.nodes.items():
             resumes = [job for job in at.hypervisor.jobs.get(name, ()) if isinstance(job.action, ResumeVm)]
             if other != node and resumes:
                 self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
@@ -275,9 +275,9 @@ class VmChecker:
         """Check that a node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority.
         Exception: the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
         s = self.world.daemons[node].pump.core.state
-        instance, ledger = self.estate.nodes[node].hypervisor.instances.get(name), s.replica.ledger
+        instance, ledger = self.vm_world.nodes[node].hypervisor.instances.get(name), s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
-        unmanaged = name in self.estate.users.let_go or (node, name) in self.estate.users.hidden
+        unmanaged = name in self.vm_world.users.let_go or (node, name) in self.vm_world.users.hidden
         strange = unmanaged or name in ledger.placements  # unmanaged, or a name conflict
         if row is None and instance is not None and strange and what == ResumeVm.__name__:
             return
@@ -327,7 +327,7 @@ class VmChecker:
         after = Ledger()
         after.take(s.replica.ledger.rows())
         after.take(message.rows)
-        self.found(identity_checkers.forgets(self.estate, s.replica.ledger, message.rows))
+        self.found(identity_checkers.forgets(self.vm_world, s.replica.ledger, message.rows))
         for row in message.rows.placed:
             before = s.replica.ledger.placements.get(row.vm.name)
             if before is not None:
@@ -335,7 +335,7 @@ class VmChecker:
 
     def _row(self, s: State, before: Placed, row: Placed, after: Ledger) -> None:
         name = row.vm.name
-        users = self.estate.users
+        users = self.vm_world.users
         if before.on and not row.on and row.vm.uuid not in users.ended:
             self.found(users.contradicts(name, before.holders, self.world.heap.now))
         for node in set(before.holders) - set(row.holders):
@@ -345,12 +345,12 @@ class VmChecker:
 
     def _may_leave(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
         """Check that a VM is not taken from a node that runs it, or by a proof about a node that still has a lease."""
-        name, lag_ms = row.vm.name, self.estate.nodes[node].hypervisor.lag_ms
-        runs = self.estate.executions.now.get(image_of(before.vm), {}).get(node)
+        name, lag_ms = row.vm.name, self.vm_world.nodes[node].hypervisor.lag_ms
+        runs = self.vm_world.executions.now.get(image_of(before.vm), {}).get(node)
         proof = after.proven(node)
         machine = self.world.machines[node]
         same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
-        if runs is not None and not runs.rogue and not self.estate.executions.overtaken(runs, self.world.heap.now, lag_ms):
+        if runs is not None and not runs.rogue and not self.vm_world.executions.overtaken(runs, self.world.heap.now, lag_ms):
             self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
         daemon = self.world.daemons.get(node)
         leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))
@@ -359,7 +359,7 @@ class VmChecker:
             self.found(f"{name} is moved from node {node}, which has a lease, by proof {proof}")
 
     def _fits(self, s: State, row: Placed, node: NodeId, after: Ledger) -> None:
-        options = self.estate.options
+        options = self.vm_world.options
         peer = s.group.peers.get(node)
         if node not in s.group.present or peer is None or peer.disallowed:
             self.found(f"{row.vm.name} is placed on node {node}, which is no admitted member")

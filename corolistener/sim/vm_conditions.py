@@ -14,7 +14,7 @@ Predicate = Callable[["World"], NodeId | None]
 
 
 def _states(world: "World") -> dict[NodeId, State]:
-    if world.estate is None:
+    if world.vm_world is None:
         return {}
     return {node: daemon.pump.core.state for node, daemon in world.daemons.items() if daemon.responsive}
 
@@ -61,7 +61,7 @@ def _recording(world: "World") -> NodeId | None:
 def _on_the_wire(kind: type[Message]) -> Predicate:
     def sender(world: "World") -> NodeId | None:
         when, node = world.sent.get(kind, (-1, NodeId(0)))
-        return node if world.estate is not None and when == world.heap.now else None
+        return node if world.vm_world is not None and when == world.heap.now else None
 
     return sender
 
@@ -81,8 +81,8 @@ def _migrating(side: str) -> Predicate:
 
 def _half_gone(world: "World") -> NodeId | None:
     """Return the node that is sending the memory of a VM."""
-    if world.estate is not None:
-        for node, at in world.estate.nodes.items():
+    if world.vm_world is not None:
+        for node, at in world.vm_world.nodes.items():
             if any(job.arrives for jobs in at.hypervisor.jobs.values() for job in jobs):
                 return node
     return None
@@ -90,8 +90,8 @@ def _half_gone(world: "World") -> NodeId | None:
 
 def _half_here(world: "World") -> NodeId | None:
     """Return the node that has received a part of a VM's memory."""
-    if world.estate is not None:
-        for node, at in world.estate.nodes.items():
+    if world.vm_world is not None:
+        for node, at in world.vm_world.nodes.items():
             if any(instance.arriving for instance in at.hypervisor.instances.values()):
                 return node
     return None

@@ -6,7 +6,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from corolistener.core.protocol.requests import ForgetOrder
+from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.ids import NodeId
 from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.fault import Drawn, Fault, Undo
@@ -23,10 +23,10 @@ LATE_MS = 600
 
 def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Change the definition of a running VM, as a snapshot or a new device does. libvirt refuses that during a migration."""
-    estate, name, now = world.estate, named(world, node, words[0]), world.heap.now
-    if estate is None or name not in estate.users.vms:
+    vm_world, name, now = world.vm_world, named(world, node, words[0]), world.heap.now
+    if vm_world is None or name not in vm_world.users.vms:
         return
-    users, found = estate.users, [at.hypervisor for at in estate.nodes.values() if name in at.hypervisor.instances]
+    users, found = vm_world.users, [at.hypervisor for at in vm_world.nodes.values() if name in at.hypervisor.instances]
     if len(found) != 1 or not found[0].answers or found[0].frozen:
         return
     instance, vm = found[0].instances[name], users.vms[name]
@@ -35,13 +35,13 @@ def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
     new = f"{vm.definition.partition(REVISED)[0]}{REVISED}{now}"
     instance.vm, users.vms[name] = replace(instance.vm, definition=new), replace(vm, definition=new)
     found[0].changed(name)
-    once_known(estate, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now}))
+    once_known(vm_world, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now}))
 
 
 def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """From now on, delay the events of all hypervisors by up to LATE_MS, as on busy hosts."""
-    if world.estate is not None:
-        for at in world.estate.nodes.values():
+    if world.vm_world is not None:
+        for at in world.vm_world.nodes.values():
             at.hypervisor.lag_ms = LATE_MS - NEWS_MS[2]
 
 
@@ -53,28 +53,28 @@ def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
 
 def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate `vm forget`. With a second argument, the user shuts the VM down that many ms before the request."""
-    estate, name = world.estate, named(world, node, words[0])
-    if estate is None or name not in estate.users.vms:
+    vm_world, name = world.vm_world, named(world, node, words[0])
+    if vm_world is None or name not in vm_world.users.vms:
         return
     if words[1:]:
-        estate.shut_down(name)
+        vm_world.shut_down(name)
         world.heap.after(int(words[1]), partial(_forgets, world, node, (name,)))
     elif node in world.daemons:
-        estate.users.to_forget[world.requests + 1] = name  # recorded first, because the master may act at once
-        estate.order(node, ForgetOrder(name))
+        vm_world.users.to_forget[world.requests + 1] = name  # recorded first, because the master may act at once
+        vm_world.request(node, ForgetRequest(name))
 
 
 def _recreated(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Shut a VM down and undefine it. After `words[1]` ms, create a VM with the same name and a new UUID on this node."""
-    estate, name = world.estate, named(world, node, words[0])
-    if estate is None or name not in estate.users.vms:
+    vm_world, name = world.vm_world, named(world, node, words[0])
+    if vm_world is None or name not in vm_world.users.vms:
         return
 
     def create() -> None:
         IDENTITY_FAULTS["vm-twin"].strike(world, node, (name,))
         world.changed()
 
-    estate.shut_down(name)
+    vm_world.shut_down(name)
     IDENTITY_FAULTS["vm-undefined"].strike(world, node, (name,))
     world.heap.after(int(words[1]), create)
 

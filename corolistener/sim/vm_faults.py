@@ -9,7 +9,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from corolistener.core.protocol.requests import MaintenanceOrder, MoveOrder, StartOrder, StopOrder
+from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest, StopRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.agents import Manner
 from corolistener.sim.fault import Fault, Undo
@@ -24,48 +24,48 @@ ITS = "its"
 
 def _named(world: "World", node: NodeId, word: str) -> VmName:
     """Resolve the fault argument `word` to a VM name. `its` selects a VM of this node, or an unused name if there is none."""
-    if word != ITS or world.estate is None:
+    if word != ITS or world.vm_world is None:
         return VmName(word)
-    rows = sorted(world.estate.newest().on(node), key=lambda row: not row.to)
+    rows = sorted(world.vm_world.newest().on(node), key=lambda row: not row.to)
     return rows[0].vm.name if rows else VmName(ITS)
 
 
 def _created(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    if world.estate is not None and VmName(words[0]) not in world.estate.users.vms:
-        world.estate.create(read_vm(VmName(words[0]), words[1:]), node)
+    if world.vm_world is not None and VmName(words[0]) not in world.vm_world.users.vms:
+        world.vm_world.create(read_vm(VmName(words[0]), words[1:]), node)
 
 
 def _user_starts(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who starts a VM on this node, even if the VM is placed on another node."""
     name = _named(world, node, words[0])
-    if world.estate is not None and name in world.estate.users.vms:
-        world.estate.start(name, node)
+    if world.vm_world is not None and name in world.vm_world.users.vms:
+        world.vm_world.start(name, node)
 
 
 def _user_starts_again(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who starts a shut-down VM again on its assigned node."""
-    name, estate = _named(world, node, words[0]), world.estate
-    row = estate.newest().placements.get(name) if estate is not None else None
-    if estate is not None and row is not None and not estate.users.wanted.get(name, True):
-        estate.start(name, row.node)
+    name, vm_world = _named(world, node, words[0]), world.vm_world
+    row = vm_world.newest().placements.get(name) if vm_world is not None else None
+    if vm_world is not None and row is not None and not vm_world.users.wanted.get(name, True):
+        vm_world.start(name, row.node)
 
 
 def _user_stops(world: "World", node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
-    if world.estate is not None and name in world.estate.users.vms:
-        world.estate.shut_down(name)
+    if world.vm_world is not None and name in world.vm_world.users.vms:
+        world.vm_world.shut_down(name)
 
 
 def _user_suspends(world: "World", node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
-    if world.estate is not None:
-        world.estate.suspend(name)
+    if world.vm_world is not None:
+        world.vm_world.suspend(name)
 
 
 def _crashes(world: "World", node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
-    if world.estate is not None:
-        for at in world.estate.nodes.values():
+    if world.vm_world is not None:
+        for at in world.vm_world.nodes.values():
             at.hypervisor.end_by_hand(name, by_user=False)
 
 
@@ -76,17 +76,17 @@ def _hangs(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
     def end() -> None:
         hung.difference_update(words)
-        if world.estate is not None:
-            world.estate.go_on(node)
+        if world.vm_world is not None:
+            world.vm_world.go_on(node)
 
     return end
 
 
 def _hypervisor(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    world.estate.stop_hypervisor(node)
-    return partial(world.estate.start_hypervisor, node)
+    world.vm_world.stop_hypervisor(node)
+    return partial(world.vm_world.start_hypervisor, node)
 
 
 def _memory(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
@@ -96,37 +96,37 @@ def _memory(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _storage(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    storages = world.estate.nodes[node].hypervisor.storages
+    storages = world.vm_world.nodes[node].hypervisor.storages
     storages.discard(STORAGE)
     return partial(storages.add, STORAGE)
 
 
 def _agent(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    agent = world.estate.nodes[node].agent
+    agent = world.vm_world.nodes[node].agent
     agent.manner = Manner(words[0])
     return partial(setattr, agent, "manner", Manner.WORKS)
 
 
 def _confirms(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """An operator checks which nodes are powered off, and sends a confirmation for each of them to this node's daemon."""
-    if world.estate is not None:
-        for other in world.estate.nodes:
-            if world.estate.harmless(other):
-                world.estate.confirm(node, other)
+    if world.vm_world is not None:
+        for other in world.vm_world.nodes:
+            if world.vm_world.harmless(other):
+                world.vm_world.confirm(node, other)
 
 
 def _panic(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    if world.estate is None:
+    if world.vm_world is None:
         return None
-    world.estate.alarm(node, calm=False, reason="drill")
-    estate = world.estate
+    world.vm_world.alarm(node, calm=False, reason="drill")
+    vm_world = world.vm_world
 
     def end() -> None:
-        estate.alarm(node, calm=True)
+        vm_world.alarm(node, calm=True)
 
     return end
 
@@ -145,44 +145,44 @@ def _all_power(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _moves(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    _order(world, node, MoveOrder(_named(world, node, words[0]), _to(words[1]), words[2] == "live"))
+    _request(world, node, MoveRequest(_named(world, node, words[0]), _to(words[1]), words[2] == "live"))
 
 
 def _starts(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    _order(world, node, StartOrder(_named(world, node, words[0]), _to(words[1])))
+    _request(world, node, StartRequest(_named(world, node, words[0]), _to(words[1])))
 
 
 def _stops(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    _order(world, node, StopOrder(_named(world, node, words[0])))
+    _request(world, node, StopRequest(_named(world, node, words[0])))
 
 
-def _order(world: "World", node: NodeId, order: MoveOrder | StartOrder | StopOrder) -> None:
-    if world.estate is not None and order.name in world.estate.users.vms:
-        world.estate.order(node, order)
+def _request(world: "World", node: NodeId, request: MoveRequest | StartRequest | StopRequest) -> None:
+    if world.vm_world is not None and request.name in world.vm_world.users.vms:
+        world.vm_world.request(node, request)
 
 
 def _fills(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """An operator moves `words[0]` VMs to this node, for example because the node has rejoined without VMs."""
-    estate = world.estate
-    if estate is None:
+    vm_world = world.vm_world
+    if vm_world is None:
         return
-    rows = [row for _, row in sorted(estate.newest().placements.items()) if node not in row.holders and row.on]
+    rows = [row for _, row in sorted(vm_world.newest().placements.items()) if node not in row.holders and row.on]
     for row in rows[: int(words[0])]:
         for at in sorted(world.daemons):
-            estate.order(at, MoveOrder(row.vm.name, node, live=True))
+            vm_world.request(at, MoveRequest(row.vm.name, node, live=True))
 
 
 def _drains(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate an operator who puts this node into maintenance, with or without a drain, and later ends the maintenance."""
-    estate = world.estate
-    if estate is None:
+    vm_world = world.vm_world
+    if vm_world is None:
         return None
     at = min((each for each in world.daemons if each != node), default=node)
-    estate.order(at, MaintenanceOrder(node, drain=words[0] == "drain"))
+    vm_world.request(at, MaintenanceRequest(node, drain=words[0] == "drain"))
 
     def end() -> None:
         for each in sorted(world.daemons):
-            estate.order(each, MaintenanceOrder(node, on=False))
+            vm_world.request(each, MaintenanceRequest(node, on=False))
 
     return end
 
@@ -231,7 +231,7 @@ VM_FAULTS: dict[str, Fault] = {
     "operator-fills": Fault(_fills, 2, (), lambda dice, nodes: (str(dice.randint(1, 4)),)),
     "operator-starts": Fault(_starts, 2, (), _move_words),
     "operator-stops": Fault(_stops, 1, (), _vm_words),
-    "operator-excuses": Fault(_drains, 3, LONG, lambda dice, nodes: (dice.choice(("drain", "drain", "keep")),)),
+    "operator-drains": Fault(_drains, 3, LONG, lambda dice, nodes: (dice.choice(("drain", "drain", "keep")),)),
     "panic": Fault(_panic, 1, LONG),
     "all-power-off": Fault(
         _all_power, 1, (100, 3000, 10_000), lambda dice, nodes: tuple(f"n{node}" for node in dice.sample(nodes, len(nodes)))

@@ -13,16 +13,16 @@ from corolistener.sim import accounts, identity_checkers
 from corolistener.sim.instances import Instance, image_of
 
 if TYPE_CHECKING:
-    from corolistener.sim.vms import Estate
+    from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
 
 
-def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> str | None:
+def unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State]) -> str | None:
     """Return why the VMs have not settled yet, or None if they have. `states` holds the members of one quorate view."""
     first = next(iter(states.values()))
     ledger = first.replica.ledger
     for node, s in states.items():
-        if why := _node_unsettled(world, estate, node, s, first):
+        if why := _node_unsettled(world, vm_world, node, s, first):
             return why
     if ledger.panic is not None:
         return None
@@ -30,10 +30,10 @@ def unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]) -> 
         why = _vm_unsettled(world, states, ledger, name, row)
         if why is not None:
             return why
-    return _neglected(world, estate, states, ledger)
+    return _neglected(world, vm_world, states, ledger)
 
 
-def _node_unsettled(world: "World", estate: "Estate", node: NodeId, s: State, reference: State) -> str | None:
+def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State, reference: State) -> str | None:
     """Return why a node's ledger, instances or watchdog have not settled. The ledger must equal that of `reference`."""
     first = reference.replica
     if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
@@ -43,51 +43,51 @@ def _node_unsettled(world: "World", estate: "Estate", node: NodeId, s: State, re
     mine = s.instances
     if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
         return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
-    if estate.options.watchdog_ms and not (estate.nodes[node].watchdog.armed and s.watchdog.timeout_ms):
+    if vm_world.options.watchdog_ms and not (vm_world.nodes[node].watchdog.armed and s.watchdog.timeout_ms):
         return f"node {node}: its watchdog is not armed"
     return None
 
 
-def _neglected(world: "World", estate: "Estate", states: dict[NodeId, State], ledger: Ledger) -> str | None:
+def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger) -> str | None:
     """Return a description of a VM that should be in the ledger and is not, or None."""
-    for name, wanted in estate.users.wanted.items():
-        runs = estate.executions.now.get(name, {})
-        let_go = any(identity_checkers.strange(estate, node, name) for node in runs)
+    for name, wanted in vm_world.users.wanted.items():
+        runs = vm_world.executions.now.get(name, {})
+        let_go = any(identity_checkers.strange(vm_world, node, name) for node in runs)
         if not wanted or let_go or any(image_of(row.vm) == name for row in ledger.placements.values()):
             continue
         if runs:
             return f"{name} runs on {sorted(runs)} and is in nobody's care"
-        if waits := [node for node in states if _interrupted(world, estate, node, name)]:
+        if waits := [node for node in states if _interrupted(world, vm_world, node, name)]:
             return f"{name} is suspended on {waits} and is in nobody's care"
     return None
 
 
 def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bool:
     """Return whether all nodes are in the view, at most one instance of this VM exists, and no other VM has its name."""
-    estate = world.estate
-    assert estate is not None
-    instances = [instance for at in estate.nodes.values() for instance in at.hypervisor.instances.values()]
+    vm_world = world.vm_world
+    assert vm_world is not None
+    instances = [instance for at in vm_world.nodes.values() for instance in at.hypervisor.instances.values()]
     own = [instance for instance in instances if image_of(instance.vm) == image_of(row.vm)]
     others = [instance for instance in instances if instance.vm.name == row.vm.name and instance not in own]
     return len(own) <= 1 and not others and states.keys() == world.machines.keys()
 
 
-def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -> bool:
+def _interrupted(world: "World", vm_world: "VmWorld", node: NodeId, name: VmName) -> bool:
     """Return whether the only instance of a VM was started by its user on this node and then suspended by the daemon.
 
     Returns False if the daemon exited before it could record the reason for the suspend on the instance. In that case the next
     daemon reports that the reason is unknown.
     """
     instance, began, checker = (
-        estate.nodes[node].hypervisor.instances.get(name),
-        estate.users.began.get(name),
+        vm_world.nodes[node].hypervisor.instances.get(name),
+        vm_world.users.began.get(name),
         world.checker.vms,
     )
-    if instance is None or checker is None or name in estate.users.paused or _rests(world, name, node):
+    if instance is None or checker is None or name in vm_world.users.paused or _rests(world, name, node):
         return False
     if instance.running or instance.pause is not Pause.CALL:
         return False
-    if any(other != node and identity_checkers.instance_of(estate, other, image_of(instance.vm)) for other in estate.nodes):
+    if any(other != node and identity_checkers.instance_of(vm_world, other, image_of(instance.vm)) for other in vm_world.nodes):
         return False
     known = instance.noted or checker.halted.get((node, name)) is world.daemons.get(node)
     return known and began is not None and began[0] == node
@@ -96,51 +96,53 @@ def _interrupted(world: "World", estate: "Estate", node: NodeId, name: VmName) -
 def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
     """Return whether the node has a different VM with this name that was paused by something other than a daemon. The cluster
     must not touch such a VM (safety.md, rule 9)."""
-    assert world.estate is not None
+    assert world.vm_world is not None
     assert world.checker.vms is not None
-    instance = world.estate.nodes[node].hypervisor.instances[row.vm.name]
+    instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
     return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.checker.vms.halted)
 
 
 def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
-    estate = world.estate
-    assert estate is not None
+    vm_world = world.vm_world
+    assert vm_world is not None
     if row.frozen:
-        return _frozen_unsettled(world, estate, states, ledger, row)
+        return _frozen_unsettled(world, vm_world, states, ledger, row)
     if row.to:
         return f"{name} is on its way from node {row.node} to node {row.to}"
     if not row.on:
-        return _off_unsettled(world, estate, states, row)
+        return _off_unsettled(world, vm_world, states, row)
     if row.node not in states:
-        return _lost_unsettled(estate, states, ledger, row)
-    return _placed_unsettled(world, estate, states, row)
+        return _lost_unsettled(vm_world, states, ledger, row)
+    return _placed_unsettled(world, vm_world, states, row)
 
 
-def _instances(estate: "Estate", name: VmName) -> dict[NodeId, Instance]:
+def _instances(vm_world: "VmWorld", name: VmName) -> dict[NodeId, Instance]:
     """Return the instances with this name, by node."""
-    return {node: at.hypervisor.instances[name] for node, at in estate.nodes.items() if name in at.hypervisor.instances}
+    return {node: at.hypervisor.instances[name] for node, at in vm_world.nodes.items() if name in at.hypervisor.instances}
 
 
-def _running(estate: "Estate", row: Placed) -> list[NodeId]:
+def _running(vm_world: "VmWorld", row: Placed) -> list[NodeId]:
     """Return the nodes on which the VM runs."""
-    return sorted(estate.executions.now.get(image_of(row.vm), {}))
+    return sorted(vm_world.executions.now.get(image_of(row.vm), {}))
 
 
-def _frozen_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
+def _frozen_unsettled(
+    world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed
+) -> str | None:
     """Check that a frozen VM runs at most once, and that the reason to freeze it still exists."""
-    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
+    name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
-    allowed = all(accounts.fits_on(estate, ledger, row, node) for node in instances if node not in row.holders)
+    allowed = all(accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
     return f"{name} is frozen, and nobody has a second instance" if allowed and _uncontested(world, states, row) else None
 
 
-def _off_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], row: Placed) -> str | None:
+def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM that is recorded as shut down does not run, and that its user has not started it."""
-    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
-    if estate.users.wanted.get(name) and row.node in states and _interrupted(world, estate, row.node, name):
+    name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
+    if vm_world.users.wanted.get(name) and row.node in states and _interrupted(world, vm_world, row.node, name):
         return f"{name} is shut down, and its user started it on node {row.node}"
-    image, users = image_of(row.vm), estate.users
+    image, users = image_of(row.vm), vm_world.users
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
         if node == row.node or node in instances:  # on other nodes, a manual start may be undone (docs/sabotage.md)
@@ -148,17 +150,17 @@ def _off_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State]
     return f"{name} is shut down and runs on {running}" if running else None
 
 
-def _lost_unsettled(estate: "Estate", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
+def _lost_unsettled(vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
     """Check that a VM stays placed on a lost node only if no member can take it."""
     proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` finds missing proofs
-    if estate.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(estate, states, ledger, row)):
+    if vm_world.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(vm_world, states, ledger, row)):
         return f"{row.vm.name} is placed on node {row.node}, which is not here, and fits on node {taker}"
     return None
 
 
-def _placed_unsettled(world: "World", estate: "Estate", states: dict[NodeId, State], row: Placed) -> str | None:
+def _placed_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM that is placed on a member runs there with the right label, and has no other instance."""
-    name, instances, running = row.vm.name, _instances(estate, row.vm.name), _running(estate, row)
+    name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
         return f"{name} has stale copies on {stale}"
@@ -172,12 +174,12 @@ def _placed_unsettled(world: "World", estate: "Estate", states: dict[NodeId, Sta
 
 def _rests(world: "World", name: VmName, node: NodeId) -> bool:
     """Return whether the user suspended this VM and no start request has succeeded since. Only such a VM may stay suspended."""
-    estate = world.estate
-    assert estate is not None
-    rest, (refused, request) = estate.users.paused.get(name), estate.users.asked_up.get(name, (None, 0))
+    vm_world = world.vm_world
+    assert vm_world is not None
+    rest, (refused, request) = vm_world.users.paused.get(name), vm_world.users.asked_up.get(name, (None, 0))
     if rest is None and refused is not None and not _granted(world, request):
         rest = refused
-    instance = estate.nodes[node].hypervisor.instances.get(name)
+    instance = vm_world.nodes[node].hypervisor.instances.get(name)
     return rest is not None and instance is not None and rest.instance is instance and instance.pause is Pause.CALL
 
 
@@ -187,7 +189,7 @@ def _granted(world: "World", request: int) -> bool:
     return any(each.request == request and each.done and each.code == "ok" for each in answers)
 
 
-def undone(estate: "Estate", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
+def undone(vm_world: "VmWorld", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
     """Return which recovery step is missing for the `absent` nodes, which are permanently off; None if recovery is complete.
 
     The step is either a proof that such a node runs nothing, or the start of one of its VMs that fits on another node.
@@ -198,5 +200,5 @@ def undone(estate: "Estate", states: dict[NodeId, State], absent: Sequence[NodeI
         return f"there is no proof about node {unproven[0]}, which operators have confirmed to be off"
     lost = [row for row in ledger.placements.values() if row.node in absent and row.on and not row.frozen]
     members = states.keys() - set(absent)
-    forgotten = [row.vm.name for row in lost if accounts.taker(estate, members, ledger, row)]
+    forgotten = [row.vm.name for row in lost if accounts.taker(vm_world, members, ledger, row)]
     return f"{forgotten[0]} is not started elsewhere, and fits" if forgotten else None

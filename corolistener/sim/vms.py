@@ -35,13 +35,13 @@ from corolistener.core.protocol.events import (
     DefinitionsListed,
     Event,
     LedgerAsked,
-    OrderAsked,
     Outcome,
+    RequestMade,
     Result,
     WatchdogArmed,
 )
-from corolistener.core.protocol.lanes import Family
-from corolistener.core.protocol.requests import FenceOrder, MaintenanceOrder, Order, StartOrder, StopOrder
+from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import settings
@@ -58,7 +58,7 @@ from corolistener.sim.watchdog import Watchdog
 if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
 
-VM_FAMILIES: tuple[Family, ...] = ("vm", "fence", "watchdog")
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "fence", "watchdog")
 GIB = 1024 * 1024
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
@@ -108,7 +108,7 @@ class Node:
     agent: Agent
 
 
-class Estate:
+class VmWorld:
     """The VM-related components of a simulated cluster."""
 
     def __init__(self, world: "World", options: VmOptions) -> None:
@@ -178,8 +178,8 @@ class Estate:
     def configured(self, config: Config) -> Config:
         return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
 
-    def ports(self, daemon: "Daemon") -> dict[Family, Effect]:
-        return {family: Port(partial(self._begin, daemon), self.world.heap) for family in VM_FAMILIES}
+    def ports(self, daemon: "Daemon") -> dict[LaneKind, Effect]:
+        return {kind: Port(partial(self._begin, daemon), self.world.heap) for kind in VM_LANE_KINDS}
 
     def daemon_started(self, daemon: "Daemon") -> None:
         node = self.nodes[daemon.machine.id]
@@ -353,26 +353,26 @@ class Estate:
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
 
-    def order(self, at: NodeId, order: Order) -> int:
+    def request(self, at: NodeId, request: OperatorRequest) -> int:
         """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
         `users.wanted`."""
         self.world.requests += 1
-        match order:
-            case StopOrder(name):
+        match request:
+            case StopRequest(name):
                 self.users.shut_down.add(name)
                 self.users.ordered_down.add(name)
                 self.users.wanted[name] = False
-            case StartOrder(name):
+            case StartRequest(name):
                 self.users.wanted[name] = True
                 if (rest := self.users.paused.pop(name, None)) is not None:
                     self.users.asked_up[name] = rest, self.world.requests
-            case FenceOrder(node):
+            case FenceRequest(node):
                 self.to_fence.add(node)
-            case MaintenanceOrder(node, on):
+            case MaintenanceRequest(node, on):
                 self.maintenance = (self.maintenance | {node}) if on else (self.maintenance - {node})
             case _:
                 pass
-        self._event(at, OrderAsked(self.world.requests, order, "operator"))
+        self._event(at, RequestMade(self.world.requests, request, "operator"))
         return self.world.requests
 
     def _event(self, at: NodeId, event: Event) -> None:
@@ -411,13 +411,13 @@ class Estate:
                 self.alarm(node, calm=True)
             for idle, each in s.replica.ledger.maintenance.items():
                 if s.role.acting and idle not in absent and not each.incarnation:
-                    self.order(node, MaintenanceOrder(idle, on=False))
+                    self.request(node, MaintenanceRequest(idle, on=False))
 
     def _wake(self, node: NodeId) -> None:
         """Send start requests for half of the VMs that users have suspended."""
         for name in sorted(self.users.paused)[::2]:
             if not self.world.daemons[node].queue:
-                self.order(node, StartOrder(name))
+                self.request(node, StartRequest(name))
 
     def _see_off(self, node: NodeId) -> None:
         """Power the node off if it is on, and periodically send all daemons an operator's confirmation that the node is off."""

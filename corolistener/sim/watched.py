@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.actions import Action
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.messages import Message
 from corolistener.engine.ports import Effect
 from corolistener.engine.pump import Pump
@@ -22,7 +22,7 @@ class Watched(Pump):
     """An event pump that checks each message when the core decides to send it. A later check would be wrong, because a correct
     message may become stale while it is queued for sending."""
 
-    def __init__(self, daemon: "Daemon", ports: Mapping[Family, Effect]) -> None:
+    def __init__(self, daemon: "Daemon", ports: Mapping[LaneKind, Effect]) -> None:
         super().__init__(daemon.config, ports, daemon, daemon)
         self.daemon = daemon
 

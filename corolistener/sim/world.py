@@ -33,7 +33,7 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.core.protocol.lanes import Family, family_of
+from corolistener.core.protocol.lanes import LaneKind, lane_kind
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Heartbeat, Message
 from corolistener.engine.ports import Cancel, Effect, Finish
@@ -51,9 +51,9 @@ from corolistener.sim.watched import Crash, Watched
 
 if TYPE_CHECKING:
     from corolistener.sim.checkers import Checker
-    from corolistener.sim.vms import Estate, VmOptions
+    from corolistener.sim.vms import VmOptions, VmWorld
 
-FAMILIES: tuple[Family, ...] = ("address", "lock", "service", "config", "store", "corosync")
+LANE_KINDS: tuple[LaneKind, ...] = ("address", "lock", "service", "config", "store", "corosync")
 CONNECT_MS = (5, 1, 100)
 STARTED_AGAIN_MS = (10_000, 1000, 30_000)
 CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
@@ -104,12 +104,12 @@ class Daemon:
         self.config = Config(
             machine.id, boot, incarnation, cluster, options.timing, options.cloud, options.on_takeover, options.database
         )
-        ports: dict[Family, Effect] = {family: Port(self._begin, world.heap) for family in FAMILIES}
+        ports: dict[LaneKind, Effect] = {kind: Port(self._begin, world.heap) for kind in LANE_KINDS}
         serves = world.serving.get(machine.id, options.serving)
         self.config = replace(self.config, serving=serves, pid=int(incarnation[4:]), protocol=machine.protocol)
-        if world.estate is not None:
-            self.config = world.estate.configured(self.config)
-            ports |= world.estate.ports(self)
+        if world.vm_world is not None:
+            self.config = world.vm_world.configured(self.config)
+            ports |= world.vm_world.ports(self)
         self.pump = Watched(self, ports)
         self.pump.journal.most = JOURNAL_MOST
         self.pump.speech.decode = decoded
@@ -217,7 +217,7 @@ class Daemon:
 
         def carry_out() -> Outcome:
             world.checker.before(machine, action)
-            text, file = machine.disk.text, machine.disk.load()[0].id if family_of(action) == "config" else None
+            text, file = machine.disk.text, machine.disk.load()[0].id if lane_kind(action) == "config" else None
             if isinstance(action, corosync_lane.Asked):
                 return corosync_lane.carry_out(world, machine.id, action)
             outcome = manager.carry_out(world, machine.id, action) or do(machine, action, lambda: world.reload(machine.id))
@@ -235,7 +235,7 @@ class Daemon:
             survives = isinstance(action, StartService | StopService | KillService | Record | KeepDefinitions)
             if not self.alive and not (survives and world.chance.happens(0.5)):
                 return
-            if not self.alive and family_of(action) == "store" and machine.id in world.daemons:
+            if not self.alive and lane_kind(action) == "store" and machine.id in world.daemons:
                 return  # an unfinished write of a killed process was rolled back when the next process opened the file
             outcome = carry_out() if not self._lives_on(action) else Outcome(Result.FAILED, "it runs elsewhere")
             if not (isinstance(action, ReloadConfig) and "reload-answer" in machine.hung):
@@ -264,7 +264,7 @@ class World:
     """A simulated cluster and the operations on it. `told` records all log entries, answers and actions: (time, node, item)."""
 
     checker: "Checker"
-    """Set by `cluster.plug_in` before the simulation starts, as is `estate` in a cluster with VMs."""
+    """Set by `cluster.plug_in` before the simulation starts, as is `vm_world` in a cluster with VMs."""
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
@@ -273,7 +273,7 @@ class World:
         promotes = options.serving.promotes
         self.machines = {node: Machine(node, Disk(text), postgresql=promotes) for node, text in sorted(texts.items())}
         self.daemons: dict[NodeId, Daemon] = {}
-        self.estate: Estate | None = None
+        self.vm_world: VmWorld | None = None
         self.drift = {node: self.chance.vary(0, -400, 400) for node in self.machines}
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
@@ -346,16 +346,16 @@ class World:
             self.daemon_ends(node, None)
             self.totem.stop(node, clean=False)
             machine.power_off()
-            if self.estate is not None:
-                self.estate.power_off(node)
+            if self.vm_world is not None:
+                self.vm_world.power_off(node)
             self.changed()
 
     def freeze(self, node: NodeId, frozen: bool) -> None:
         """Freeze or unfreeze the whole machine, as with a paused virtual machine or a stuck kernel."""
         self.totem.freeze(node, frozen)
         self.machines[node].frozen = frozen
-        if self.estate is not None:
-            self.estate.freeze(node, frozen)
+        if self.vm_world is not None:
+            self.vm_world.freeze(node, frozen)
         self.pause(node) if frozen else self.go_on(node)
 
     # corosync
@@ -444,8 +444,8 @@ class World:
         serving.probe_later(self, node)
         if machine.out:  # systemd starts corosync with the daemon
             corosync_lane.start(self, node)
-        if self.estate is not None:
-            self.estate.daemon_started(daemon)
+        if self.vm_world is not None:
+            self.vm_world.daemon_started(daemon)
         self.connect_later(node)
 
     def daemon_ends(self, node: NodeId, reason: Departure | None, only: Daemon | None = None) -> None:
@@ -455,8 +455,8 @@ class World:
             return
         del self.daemons[node]
         daemon.alive = False
-        if self.estate is not None:
-            self.estate.daemon_ended(node)
+        if self.vm_world is not None:
+            self.vm_world.daemon_ended(node)
         if reason is not None and daemon.connected:
             self.totem.disconnect(node, reason)
         self.changed()

@@ -49,7 +49,7 @@ TYPES: dict[int, type[messages.Message]] = {
     40: messages.DutiesReleased,
     41: messages.Able,
 }
-PROPOSED, ORDERED, PART = 7, 21, 30
+PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))
 CHANGES: dict[int, type[edits.Change]] = {
     1: edits.PushText,
@@ -61,24 +61,24 @@ CHANGES: dict[int, type[edits.Change]] = {
     7: edits.BumpVersion,
     8: edits.AddNodes,
 }
-ORDERS: dict[int, type[requests.Order]] = {
-    1: requests.StartOrder,
-    2: requests.StopOrder,
-    3: requests.MoveOrder,
-    4: requests.PolicyOrder,
-    5: requests.MaintenanceOrder,
-    6: requests.FenceOrder,
-    7: requests.ForgetOrder,
+REQUESTS: dict[int, type[requests.OperatorRequest]] = {
+    1: requests.StartRequest,
+    2: requests.StopRequest,
+    3: requests.MoveRequest,
+    4: requests.PolicyRequest,
+    5: requests.MaintenanceRequest,
+    6: requests.FenceRequest,
+    7: requests.ForgetRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}
-_ORDER_NUMBERS = {cls: number for number, cls in ORDERS.items()}
+_REQUEST_NUMBERS = {cls: number for number, cls in REQUESTS.items()}
 _STRICT = msgspec.msgpack.Encoder()
 _DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in TYPES.items()}
 _CHANGE_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in CHANGES.items()}
-_ORDER_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in ORDERS.items()}
+_REQUEST_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in REQUESTS.items()}
 _PROPOSAL = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
-_ORDER = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
+_FORWARDED = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
 
 
 def _packed(value: object) -> bytes:
@@ -113,10 +113,10 @@ def encode(message: messages.Message) -> bytes:
         number = PROPOSED
         kind = _CHANGE_NUMBERS[type(message.change)]
         body = _packed((message.request, kind, msgspec.Raw(_packed(message.change))))
-    elif isinstance(message, messages.Ordered):
-        number = ORDERED
-        kind = _ORDER_NUMBERS[type(message.order)]
-        body = _packed((message.request, kind, msgspec.Raw(_packed(message.order)), message.by))
+    elif isinstance(message, messages.RequestForwarded):
+        number = FORWARDED
+        kind = _REQUEST_NUMBERS[type(message.body)]
+        body = _packed((message.request, kind, msgspec.Raw(_packed(message.body)), message.by))
     else:
         number = _NUMBERS[type(message)]
         body = _packed(message)
@@ -134,8 +134,8 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
     try:
         if data[3] == PROPOSED:
             return _proposed(data[4:])
-        if data[3] == ORDERED:
-            return _ordered(data[4:])
+        if data[3] == FORWARDED:
+            return _forwarded(data[4:])
         decoder = _DECODERS.get(data[3])
         if decoder is None:
             raise PeerError(sender, f"message type {data[3]} is unknown")
@@ -168,9 +168,9 @@ def _proposed(body: bytes) -> messages.Proposed:
     return messages.Proposed(request, decoder.decode(raw))
 
 
-def _ordered(body: bytes) -> messages.Ordered:
-    request, kind, raw, by = _ORDER.decode(body)
-    decoder = _ORDER_DECODERS.get(kind)
+def _forwarded(body: bytes) -> messages.RequestForwarded:
+    request, kind, raw, by = _FORWARDED.decode(body)
+    decoder = _REQUEST_DECODERS.get(kind)
     if decoder is None:
-        raise ValueError(f"order type {kind} is unknown")
-    return messages.Ordered(request, decoder.decode(raw), by)
+        raise ValueError(f"request type {kind} is unknown")
+    return messages.RequestForwarded(request, decoder.decode(raw), by)

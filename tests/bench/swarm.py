@@ -21,13 +21,13 @@ MOST_MS = 60_000.0
 def world(nodes: int = NODES, vms: int = VMS, killed: int = KILLED, seed: int = 1) -> World:
     """Return a cluster whose nodes are off. Later, VMs are created on all nodes, and `killed` nodes lose power for good."""
     made = cluster.world([None] * nodes, Options(vms=VmOptions(boots_after_ms=None, memory_kib=256 * GIB, cpus=128)), seed=seed)
-    estate = made.estate
-    assert estate is not None
+    vm_world = made.vm_world
+    assert vm_world is not None
     for node in made.machines:
         made.heap.at(0, lambda node=node: made.power_on(node))  # type: ignore[misc]
     for number in range(vms):
         vm, at = Vm(VmName(f"v{number}"), 2 * GIB, 1, storages=frozenset({STORAGE})), NodeId(1 + number % nodes)
-        made.heap.at(CREATED_MS + number % 1000, lambda vm=vm, at=at: estate.create(vm, at))  # type: ignore[misc]
+        made.heap.at(CREATED_MS + number % 1000, lambda vm=vm, at=at: vm_world.create(vm, at))  # type: ignore[misc]
     for number in range(killed):
         node, when = NodeId(1 + (number + 1) * (nodes // (killed + 1))), KILLED_MS[number % len(KILLED_MS)]
         made.heap.at(when, lambda node=node: made.power_off(node))  # type: ignore[misc]
@@ -39,8 +39,8 @@ def played(made: World, until: int = UNTIL_MS) -> tuple[float, int, int]:
     begin = time.perf_counter()
     made.heap.run(until)
     took = (time.perf_counter() - begin) * 1000
-    assert made.estate is not None
-    return took, len(made.estate.newest().placements), sum(1 for where in made.estate.executions.now.values() if where)
+    assert made.vm_world is not None
+    return took, len(made.vm_world.newest().placements), sum(1 for where in made.vm_world.executions.now.values() if where)
 
 
 def figure(rounds: int) -> Figure:

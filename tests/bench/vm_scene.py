@@ -1,4 +1,4 @@
-"""Clusters whose nodes run VMs, and repeated faults of one of these nodes: `Estate`.
+"""Clusters whose nodes run VMs, and repeated faults of one of these nodes: `VmWorld`.
 
 Every round uses new VMs, so the node that starts one must define it in libvirt. libvirt's event about that ends the daemon's
 part of the time. The VM witness observes all rounds, and its result (no VM ran twice) is checked at the end.
@@ -57,7 +57,7 @@ class Rescue:
     spread: tuple[int, ...]
 
 
-class Estate(Vms):
+class VmWorld(Vms):
     """Three nodes with VMs and the daemon's default durations. The faults happen to n3, which is never master."""
 
     def __init__(self, **timers: Any) -> None:

@@ -14,7 +14,7 @@ from lab.waiting import wait_for
 from bench import cost
 from bench.figures import Figure
 from bench.stamps import MS
-from bench.vm_scene import LIMIT_S, PARALLEL, Estate, Rescue
+from bench.vm_scene import LIMIT_S, PARALLEL, Rescue, VmWorld
 
 ORDINARY = {"token": 1000, "coefficient": 0}
 PROFILES = {"token 1000": ORDINARY, "tuned": TUNED}
@@ -65,23 +65,23 @@ def figures(rounds: int | None, quick: bool, progress: Progress) -> Iterator[Fig
     few = rounds or (1 if quick else ROUNDS)
     for name, timers in PROFILES.items():
         progress(f"vms: three nodes start, {name}")
-        with Estate(**timers) as estate:
-            yield from killed(estate, name, few, progress)
+        with VmWorld(**timers) as vm_world:
+            yield from killed(vm_world, name, few, progress)
             if timers is ORDINARY:
                 lost, many = (QUICK_LOST if quick else LOST), rounds or (1 if quick else MANY_ROUNDS)
-                yield from many_lost(estate, lost, many, progress)
-                yield from cut(estate, few, progress)
+                yield from many_lost(vm_world, lost, many, progress)
+                yield from cut(vm_world, few, progress)
     yield from idle(QUICK_IDLE_S if quick else IDLE_S, quick, progress)
     progress(f"vms: {time.monotonic() - begun:.0f} s in total")
 
 
-def killed(estate: Estate, profile: str, rounds: int, progress: Progress) -> Iterator[Figure]:
+def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure the loss of a node with one VM."""
     found: list[Rescue] = []
     for number in range(1, rounds + 1):
-        found.append(estate.rescued(1))
+        found.append(vm_world.rescued(1))
         progress(f"vms: kill, {profile}, {number}/{rounds}: {(found[-1].running[0] - found[-1].killed) / MS:.0f} ms in total")
-        estate.back()
+        vm_world.back()
     name, reach = f"node killed, {profile}: SIGKILL → its VM runs elsewhere", REACH_S[profile] * 1000
     parts: tuple[tuple[str, Callable[[Rescue], float], float | None], ...] = (
         (name, lambda r: r.running[0] - r.killed, reach),
@@ -97,16 +97,16 @@ def killed(estate: Estate, profile: str, rounds: int, progress: Progress) -> Ite
         yield Figure(name, "ms", tuple(part(each) / MS for each in found), median=goal, note=KILL_NOTE)
 
 
-def many_lost(estate: Estate, lost: int, rounds: int, progress: Progress) -> Iterator[Figure]:
+def many_lost(vm_world: VmWorld, lost: int, rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure the loss of a node with many VMs, and libvirt's own time for the same starts."""
     found, own = list[Rescue](), list[int]()
     for number in range(1, rounds + 1):
-        found.append(estate.rescued(lost))
-        estate.clear()
-        own.append(estate.own_starts(found[-1].spread))
+        found.append(vm_world.rescued(lost))
+        vm_world.clear()
+        own.append(vm_world.own_starts(found[-1].spread))
         ours = found[-1].running[-1] - found[-1].proven
         progress(f"vms: {lost} lost, {number}/{rounds}: {ours / MS:.0f} ms, libvirt alone {own[-1] / MS:.0f} ms")
-        estate.back()
+        vm_world.back()
     times = [each.running[-1] - each.proven for each in found]
     first = tuple((each.told - each.proven) / MS for each in found)
     yield Figure(f"{lost} VMs lost: proof → libvirt has defined the first", "ms", first, median=50, note=KILL_NOTE)
@@ -116,15 +116,15 @@ def many_lost(estate: Estate, lost: int, rounds: int, progress: Progress) -> Ite
     yield Figure(f"{lost} VMs lost: corolistener : libvirt alone", "×", ratios, median=1.15, note=MANY_NOTE)
 
 
-def cut(estate: Estate, rounds: int, progress: Progress) -> Iterator[Figure]:
+def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure ten VMs on a node whose link is cut, and ten others that libvirt alone suspends."""
-    n3 = estate.cluster.node(3)
-    names, others = estate.populate(n3, CUT), estate.started_apart(n3, CUT)
+    n3 = vm_world.cluster.node(3)
+    names, others = vm_world.populate(n3, CUT), vm_world.started_apart(n3, CUT)
     ours, own = list[float](), list[float]()
     for number in range(1, rounds + 1):
-        lost, suspended = estate.cut_off(names)
+        lost, suspended = vm_world.cut_off(names)
         ours.append((suspended[-1] - lost) / MS)
-        own.append(estate.own_suspends(others) / MS)
+        own.append(vm_world.own_suspends(others) / MS)
         progress(f"vms: cut {number}/{rounds}: {ours[-1]:.1f} ms, libvirt alone {own[-1]:.1f} ms")
     yield Figure(f"link cut: own quorum callback → last of {CUT} VMs suspended", "ms", tuple(ours), median=100, note=CUT_NOTE)
     yield Figure(f"{CUT} VMs, libvirt's own time to suspend them at once", "ms", tuple(own), note=CUT_NOTE)
@@ -171,4 +171,4 @@ def cared_for(node: Node, names: Sequence[str]) -> bool:
     if not listed.exists() or not set(names) <= set(listed.read_text().split()):
         return False
     shelved = all(any((shelf / f"vm-{name}").glob("*.xml")) for name in names)
-    return shelved and bool(status(node).get("ledger", {}).get("stable"))
+    return shelved and bool(status(node).get("ledger", {}).get("committed"))

@@ -141,9 +141,9 @@ def facts(**changes: Any) -> dict[str, str]:
     [
         ({}, "12 VMs placed"),
         ({"placements": 1}, "1 VM placed"),
-        ({"stable": False}, "not yet on the disks of a majority"),
-        ({"stable": False, "stored": "24.1.6"}, "on this node's disk is version 24.1.6"),
-        ({"stable": False, "open": False}, "no quorum has agreed on it yet"),
+        ({"committed": False}, "not yet on the disks of a majority"),
+        ({"committed": False, "stored": "24.1.6"}, "on this node's disk is version 24.1.6"),
+        ({"committed": False, "open": False}, "no quorum has agreed on it yet"),
     ],
 )
 def test_a_ledger_says_what_it_lacks(changes: dict[str, Any], end: str) -> None:

@@ -147,7 +147,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
 
 
 def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:
-    scene.play("order n1 excuse n3", "advance 2s")
+    scene.play("order n1 maintenance n3", "advance 2s")
     assert "maintenance:  n3: given no VMs, by operator; 1 VM there\n" in typed("status").out
     assert json.loads(typed("status", "--json").out)["vms"]["states"] == {"running": 2}
 
@@ -367,7 +367,7 @@ def test_drain_and_maintenance(typed: Type, scene: Scene, root: Path) -> None:
 
 def test_nodes_are_listed_with_their_room_for_vms(typed: Type, scene: Scene, root: Path) -> None:
     (root / "corosync.conf").write_text(CONF % (3, 99))
-    scene.play("vm create big memory=17G on n2", "settle", "order n1 excuse n3", "advance 2s")
+    scene.play("vm create big memory=17G on n2", "settle", "order n1 maintenance n3", "advance 2s")
     assert typed("node", "list") == (
         0,
         "id  name  address   priority  replication  memory  free    VMs  gets VMs\n"

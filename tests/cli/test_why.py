@@ -63,7 +63,7 @@ def test_a_vm_stays_or_goes_for_a_reason(typed: Type, scene: Scene) -> None:
 
 def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
     assert said(typed, "node", "n2") == ["n2 could be master", "n2 gets VMs"]
-    scene.play("order n1 excuse n2", "advance 2s")
+    scene.play("order n1 maintenance n2", "advance 2s")
     assert said(typed, "node", "2")[:2] == ["n2 could be master", "n2 gets no VMs: in maintenance"]
     scene.play("daemon-kill n3", "advance 2s")
     assert said(typed, "node", "n3") == ["n3 is in corosync's ring, but its corolistener does not run"]

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from corolistener.core.placement import contradictions
-from corolistener.core.protocol.requests import Policy, PolicyOrder
+from corolistener.core.protocol.requests import Policy, PolicyRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.script import Teller
 
@@ -17,7 +17,7 @@ def said(vms: Sequence[str], then: Sequence[str] = (), **wanted: object) -> str:
     teller.play([f"vm create {vm}" for vm in vms] + ["settle", *then])
     state = teller.w.daemons[NodeId(1)].pump.core.state
     assert len(state.replica.ledger.placements) == len(vms)
-    return contradictions.objection(state, PolicyOrder(VmName("a"), Policy(**wanted)))  # type: ignore[arg-type]
+    return contradictions.objection(state, PolicyRequest(VmName("a"), Policy(**wanted)))  # type: ignore[arg-type]
 
 
 def groups(*names: str) -> frozenset[str]:

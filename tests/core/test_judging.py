@@ -12,12 +12,12 @@ from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version
 from corolistener.core.model.vm import Capacity
-from corolistener.core.operators import orders
+from corolistener.core.operators import vm_requests
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.protocol.actions import CancelFence, DropAddress, KillService, Multicast, ReleaseLock, SuspendVm
 from corolistener.core.protocol.events import Outcome, Result, SendingLost
-from corolistener.core.protocol.messages import Hello, Ordered, Refused, Term
-from corolistener.core.protocol.requests import FenceOrder
+from corolistener.core.protocol.messages import Hello, Refused, RequestForwarded, Term
+from corolistener.core.protocol.requests import FenceRequest
 from corolistener.core.recovery import relocation
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, Ticket, VmName
@@ -106,8 +106,8 @@ def test_what_is_owed_is_shown_with_its_proof() -> None:
 def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
     s = acting().state
     s.config = replace(s.config, vms=replace(s.config.vms, agents=(GONE,)))
-    s.requests.queue.append((ME, Ordered(4, FenceOrder(GONE))))
-    assert orders.next_rows(s) == EMPTY
+    s.requests.queue.append((ME, RequestForwarded(4, FenceRequest(GONE))))
+    assert vm_requests.next_rows(s) == EMPTY
     (said,) = s.out.take()
     assert isinstance(said, Multicast)
     assert isinstance(said.message, Refused)

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from corolistener.core.ledger.replica import unlawful
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.rows import NOBODY, Known, Ledger, Panic, Placed, Proven, Rows, Version
+from corolistener.core.model.rows import NO_NODE, Known, Ledger, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 
@@ -79,7 +79,7 @@ def test_holders_while_migrating() -> None:
     assert [each.vm for each in ledger.on(N2)] == [A]
 
 
-def with_a_on_n1(proof: bool = False, to: NodeId = NOBODY, frozen: str = "") -> Ledger:
+def with_a_on_n1(proof: bool = False, to: NodeId = NO_NODE, frozen: str = "") -> Ledger:
     ledger = Ledger()
     ledger.take(Rows(placed=(Placed(A, N1, 3, to, frozen=frozen),), known=(Known(N1, "boot", 1, 1), Known(N2, "boot", 1, 1))))
     if proof:

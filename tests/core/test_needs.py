@@ -111,7 +111,7 @@ def test_a_live_migration_takes_along_what_only_its_node_has() -> None:
     teller = cluster("vm create web needs=its:variables on n3", "settle")
     assert refusals(state(teller), N3) == (Refusal(Obstacle.NEED, 2, "its variables"),)
     assert what_if(state(teller), [N3], drained=True).owed == ()
-    teller.play(["order n1 excuse n3 drain", "advance 30s"])
+    teller.play(["order n1 maintenance n3 drain", "advance 30s"])
     home = state(teller).replica.ledger.placements[WEB].node
     assert home in (N1, N2)
     teller.play([f"kill n{home}", "advance 30s"])

@@ -9,14 +9,14 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
-from corolistener.core.operators import orders
+from corolistener.core.operators import vm_requests
 from corolistener.core.placement import inputs
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.protocol.actions import Multicast, Note
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Granted, Ordered, Refused
-from corolistener.core.protocol.requests import MoveOrder, Order, StartOrder
+from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
+from corolistener.core.protocol.requests import MoveRequest, OperatorRequest, StartRequest
 from corolistener.core.recovery import migration
 from corolistener.core.state import State
 from corolistener.core.vms import troubles
@@ -27,10 +27,10 @@ HOME = replace(ROW, to=NodeId(0))
 SNAPSHOTS = "it has 2 snapshots"
 
 
-def asked(s: State, order: Order) -> tuple[Rows, Granted | Refused]:
+def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
     """Submit an operator request, and return the resulting ledger change and the reply."""
-    s.requests.queue.append((HERE, Ordered(7, order, "root")))
-    rows = orders.next_rows(s)
+    s.requests.queue.append((HERE, RequestForwarded(7, request, "root")))
+    rows = vm_requests.next_rows(s)
     sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
     (answer,) = [each for each in sent if isinstance(each, Granted | Refused)]
     return rows, answer
@@ -43,7 +43,7 @@ def drained(s: State) -> Placed | None:
 
 def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     s = line(HOME, source=has(Report(A, RUNNING, 4, immovable=SNAPSHOTS)))
-    rows, answer = asked(s, MoveOrder(A.name, TARGET, live=True))
+    rows, answer = asked(s, MoveRequest(A.name, TARGET, live=True))
     assert isinstance(answer, Refused)
     assert (rows, answer.code) == (Rows(), "immovable")
     assert answer.why == f"a cannot be migrated: {SNAPSHOTS}; or `corolistener vm relocate a`, which restarts it"
@@ -54,7 +54,7 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     (planned,) = inputs.what_if(s, [SOURCE], drained=True).owed
     assert planned.refusals == (Refusal(Obstacle.IMMOVABLE, 0, SNAPSHOTS),)
     assert inputs.what_if(s, [SOURCE]).owed == (), "if its node is lost, it starts elsewhere"
-    rows, _ = asked(s, MoveOrder(A.name, TARGET, live=False))
+    rows, _ = asked(s, MoveRequest(A.name, TARGET, live=False))
     assert rows.placed[0].to == TARGET
 
 
@@ -104,7 +104,7 @@ def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> No
 
     s = line(replace(HOME, on=False), source=has(saved=(A.name,)))
     for node in (NodeId(0), SOURCE, TARGET):
-        rows, answer = asked(s, StartOrder(A.name, node))
+        rows, answer = asked(s, StartRequest(A.name, node))
         assert isinstance(answer, Refused)
         assert (rows, answer.code) == (Rows(), "saved")
         assert "`virsh start a` continues with it" in answer.why
@@ -124,6 +124,6 @@ def test_a_vm_that_must_stay_has_one_reason_everywhere(report: Report, told: str
     s = line(HOME, source=has(report))
     found = [why.subject for each in inputs.what_if(s, [SOURCE], drained=True).owed for why in each.refusals]
     assert [why.startswith(wanted) for why, wanted in zip(found, planned, strict=True)] == [True] * len(planned)
-    _, answer = asked(s, MoveOrder(A.name, NodeId(0), live=True))
+    _, answer = asked(s, MoveRequest(A.name, NodeId(0), live=True))
     assert (told in answer.why) if isinstance(answer, Refused) else not told
     assert (drained(s) is not None) is (not told)

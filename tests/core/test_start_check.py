@@ -18,8 +18,8 @@ def core(teller: Teller, node: int) -> Core:
     return teller.w.daemons[NodeId(node)].pump.core
 
 
-def objection(teller: Teller, node: int, name: str = A, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
-    return core(teller, node).objection(VmName(name), Instant(teller.w.clock(NodeId(node))), uuid, sharing)
+def refusal(teller: Teller, node: int, name: str = A, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
+    return core(teller, node).reason_not_to_start(VmName(name), Instant(teller.w.clock(NodeId(node))), uuid, sharing)
 
 
 def until(teller: Teller, so: object, most_ms: int = 60_000) -> None:
@@ -33,46 +33,46 @@ def until(teller: Teller, so: object, most_ms: int = 60_000) -> None:
 
 def test_it_may_be_started_where_it_belongs_and_nowhere_else() -> None:
     teller = cluster("vm create a on n1", "settle")
-    assert objection(teller, 1) == ""
-    assert objection(teller, 2) == "a belongs on node 1"
+    assert refusal(teller, 1) == ""
+    assert refusal(teller, 2) == "a belongs on node 1"
     teller.play(["vm stop a", "advance 5s"])
-    assert [objection(teller, 1), objection(teller, 3)] == ["", "a belongs on node 1"]
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on node 1"]
 
 
 def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None:
     teller = cluster("vm create a on n1", "settle", "cut n1 | n2 n3", "advance 20s")
-    assert objection(teller, 1, "somebody-elses") == ""
-    assert "no lease" in objection(teller, 1)
+    assert refusal(teller, 1, "somebody-elses") == ""
+    assert "no lease" in refusal(teller, 1)
 
 
 def test_a_node_that_was_without_a_lease_waits_until_it_is_admitted() -> None:
     teller = cluster("vm create a on n1", "settle", "cut n1 | n2 n3", "advance 20s", "heal")
     until(teller, lambda: core(teller, 1).state.lease.valid(Instant(teller.w.clock(NodeId(1)))))
-    assert "has not been readmitted yet" in objection(teller, 1)
+    assert "has not been readmitted yet" in refusal(teller, 1)
     teller.play(["settle"])
-    assert objection(teller, 1) == ""
+    assert refusal(teller, 1) == ""
 
 
 def test_while_it_migrates_it_may_only_begin_where_it_goes() -> None:
     teller = cluster("vm create a on n1", "settle", "order n3 move a n2")
     until(teller, lambda: core(teller, 2).state.replica.ledger.moving)
-    until(teller, lambda: objection(teller, 2) == "")
-    assert [objection(teller, 1), objection(teller, 3)] == ["a is on its way from node 1 to node 2"] * 2
+    until(teller, lambda: refusal(teller, 2) == "")
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["a is on its way from node 1 to node 2"] * 2
     teller.play(["settle"])
-    assert [objection(teller, 1), objection(teller, 2)] == ["a belongs on node 2", ""]
+    assert [refusal(teller, 1), refusal(teller, 2)] == ["a belongs on node 2", ""]
 
 
 def test_one_that_is_stopped_first_begins_nowhere_until_it_has_stopped() -> None:
     teller = cluster("vm create a on n1", "settle", "order n3 move a n2 cold")
     until(teller, lambda: core(teller, 2).state.replica.ledger.moving)
     teller.w.pass_time(200)
-    assert "on its way" in objection(teller, 1)
-    assert "on its way" in objection(teller, 2)
+    assert "on its way" in refusal(teller, 1)
+    assert "on its way" in refusal(teller, 2)
 
 
 def test_frozen() -> None:
     teller = cluster("vm create a on n1", "settle", "vm start a on n2", "advance 2s")
-    assert objection(teller, 1) == "a is frozen: it was started by hand on node 2"
+    assert refusal(teller, 1) == "a is frozen: it was started by hand on node 2"
 
 
 def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:
@@ -86,35 +86,35 @@ def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:
 
     until(teller, starting)
     state.replica.changed[A] = state.replica.version.index + 1
-    assert objection(teller, 1) == ""
+    assert refusal(teller, 1) == ""
     until(teller, lambda: state.instances.vms[A].ticket is None)
-    assert "not on the disks of a majority" in objection(teller, 1)
+    assert "not on the disks of a majority" in refusal(teller, 1)
 
 
 def test_a_node_that_has_given_it_up_leaves_it_to_the_others() -> None:
     teller = cluster("vm create a nodes=n1 on n1", "settle", "hang n1 vm-start-fails", "vm crash a on n1")
     until(teller, lambda: core(teller, 1).state.instances.vms[A].exhausted)
-    assert "given a up" in objection(teller, 1)
+    assert "given a up" in refusal(teller, 1)
 
 
 def test_a_vm_is_its_uuid_whatever_it_is_called() -> None:
     teller = cluster("vm create a on n1", "settle")
-    assert objection(teller, 1, "renamed", "uuid-of-a") == ""
-    assert objection(teller, 2, "renamed", "uuid-of-a") == "a belongs on node 1"
+    assert refusal(teller, 1, "renamed", "uuid-of-a") == ""
+    assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on node 1"
     taken = "another VM of this name is managed by the cluster, with UUID uuid-of-a"
-    assert [objection(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
+    assert [refusal(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
 
 
 def test_a_name_is_free_when_its_vm_is_gone_everywhere() -> None:
     teller = cluster("vm create a on n1", "settle", "vm stop a", "advance 5s")
-    assert "another VM of this name" in objection(teller, 2, A, "uuid-of-another"), "its definition is still on n1"
+    assert "another VM of this name" in refusal(teller, 2, A, "uuid-of-another"), "its definition is still on n1"
     teller.play(["identity vm-undefined n1 a", "advance 3s"])
-    assert objection(teller, 2, A, "uuid-of-another") == ""
+    assert refusal(teller, 2, A, "uuid-of-another") == ""
 
 
 def test_nobody_writes_to_the_disk_of_a_vm_in_care() -> None:
     teller = cluster("vm create a on n1", "settle")
-    assert objection(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "a disk of it belongs to a, which the cluster manages"
-    assert objection(teller, 1, A, "uuid-of-a", (A,)) == "", "its own disk"
+    assert refusal(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "a disk of it belongs to a, which the cluster manages"
+    assert refusal(teller, 1, A, "uuid-of-a", (A,)) == "", "its own disk"
     teller.play(["vm stop a", "advance 5s"])
-    assert objection(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "", "it is shut down, and may be rescued"
+    assert refusal(teller, 2, "rescue", "uuid-of-rescue", (A,)) == "", "it is shut down, and may be rescued"

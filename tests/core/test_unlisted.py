@@ -34,11 +34,11 @@ def names(s: State) -> list[str]:
 
 def test_from_its_first_lease_on_a_process_runs_nothing_without_one() -> None:
     s = new()
-    assert unlisted.spared(s, A.name, Instant(NOW))
+    assert unlisted.is_exempt(s, A.name, Instant(NOW))
     s.lease.ever_held = True
-    assert not unlisted.spared(s, A.name, Instant(NOW))
+    assert not unlisted.is_exempt(s, A.name, Instant(NOW))
     s.lease.ends = Instant(NOW + 1)
-    assert unlisted.spared(s, A.name, Instant(NOW))
+    assert unlisted.is_exempt(s, A.name, Instant(NOW))
 
 
 def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
@@ -76,7 +76,7 @@ def test_what_nobody_knows_is_named_when_the_next_process_spares_nothing(leased:
 def test_who_leaves_before_it_named_its_vms_leaves_them_as_they_are(stored: Version) -> None:
     s = new()
     s.lease.ever_held, s.lease.ends, s.replica.stored, s.mode = True, Instant(NOW + 1), stored, Mode.LEAVING
-    assert unlisted.spared(s, A.name, Instant(NOW)) is (stored == Version())
+    assert unlisted.is_exempt(s, A.name, Instant(NOW)) is (stored == Version())
 
 
 def test_an_instance_with_a_label_is_named_at_once() -> None:

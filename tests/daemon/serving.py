@@ -58,7 +58,7 @@ STATUS: dict[str, Any] = {
     "service": {"state": "running"},
     "locks": {"service": True, "relocated": True},
     "bad_messages": 0,
-    "ledger": {"version": "24.1.7", "stored": "24.1.7", "open": True, "stable": True, "placements": 12},
+    "ledger": {"version": "24.1.7", "stored": "24.1.7", "open": True, "committed": True, "placements": 12},
     "owed": [],
     "proven": [],
     "foreign": None,

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.events import OrderAsked
-from corolistener.core.protocol.requests import MaintenanceOrder, Order, StartOrder, StopOrder
+from corolistener.core.protocol.events import RequestMade
+from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.core.status.node import Status
 from corolistener.daemon.operators import Operators
 from corolistener.daemon.roster import RosterRequests
@@ -62,28 +62,28 @@ class VirtualNode:
         status: Status = self.core.status(Instant(self.daemon.now()))
         return status
 
-    def objection(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        why: str = self.core.objection(name, self.daemon.now(), uuid, sharing)
+    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
+        why: str = self.core.reason_not_to_start(name, self.daemon.now(), uuid, sharing)
         return why
 
     def take(self, events: list[Any]) -> None:
         """Give events to the daemon. The checkers must know users' requests, because they compare the cluster with them."""
         for event in events:
-            if isinstance(event, OrderAsked):
-                self._wanted(event.order)
+            if isinstance(event, RequestMade):
+                self._wanted(event.body)
         self.daemon.take(*events)
 
-    def _wanted(self, order: Order) -> None:
-        estate = self.teller.estate
-        match order:
-            case StopOrder(name):
-                estate.users.shut_down.add(name)
-                estate.users.ordered_down.add(name)
-                estate.users.wanted[name] = False
-            case StartOrder(name) if name in estate.users.vms:
-                estate.users.wanted[name] = True
-            case MaintenanceOrder(node, on):
-                estate.maintenance = (estate.maintenance | {node}) if on else (estate.maintenance - {node})
+    def _wanted(self, request: OperatorRequest) -> None:
+        vm_world = self.teller.vm_world
+        match request:
+            case StopRequest(name):
+                vm_world.users.shut_down.add(name)
+                vm_world.users.ordered_down.add(name)
+                vm_world.users.wanted[name] = False
+            case StartRequest(name) if name in vm_world.users.vms:
+                vm_world.users.wanted[name] = True
+            case MaintenanceRequest(node, on):
+                vm_world.maintenance = (vm_world.maintenance | {node}) if on else (vm_world.maintenance - {node})
 
     def pass_time(self, ms: int = STEP_MS) -> None:
         """Let virtual time pass, and hand over the answers that arrived."""

@@ -9,7 +9,7 @@ from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.wire.control.arguments import LIST_MOST, check, shown
-from corolistener.wire.control.requests import change_of, name_in, order_of
+from corolistener.wire.control.requests import change_of, name_in, request_of
 
 HUGE = 99999999999999999999
 
@@ -26,7 +26,7 @@ def asked(verb: str, args: dict[str, Any]) -> None:
     if verb.startswith(("config", "node")):
         change_of(verb, args)
     else:
-        order_of(verb, args, [NodeId(1)])
+        request_of(verb, args, [NodeId(1)])
 
 
 def refused(verb: str, args: dict[str, Any]) -> str:

@@ -37,7 +37,7 @@ def test_what_the_cluster_owes_and_what_is_proven() -> None:
     )
     assert seen.keys() == STATUS.keys()
     assert (seen["ledger"]["placements"], seen["owed"], seen["proven"], seen["panic"]) == (3, [], [], None)
-    assert seen["ledger"] == {**seen["ledger"], "open": True, "stable": True, "stored": seen["ledger"]["version"]}
+    assert seen["ledger"] == {**seen["ledger"], "open": True, "committed": True, "stored": seen["ledger"]["version"]}
     seen = told(teller, "kill n3", "advance 5s")
     assert seen["owed"] == [{"node": 3, "vms": 2, "proof": None, "agent_waits_ms": 0}]
     seen = told(teller, "fence --confirm n3 at n1", "advance 100ms")
@@ -67,4 +67,4 @@ def test_a_panic_and_a_ledger_that_no_majority_has() -> None:
     seen = told(teller, "kill n2 n3", "advance 10s")
     assert (seen["quorate"], seen["panic"]["reason"]) == (False, "smoke in the rack")
     assert seen["ledger"]["stored"] == before
-    assert not seen["ledger"]["stable"]
+    assert not seen["ledger"]["committed"]

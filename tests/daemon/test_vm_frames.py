@@ -9,19 +9,19 @@ from corolistener.cli import render
 from corolistener.core.placement.obstacles import WORDS, Obstacle
 from corolistener.core.placement.planner import Choice
 from corolistener.core.protocol.requests import (
-    FenceOrder,
-    MaintenanceOrder,
-    MoveOrder,
+    FenceRequest,
+    MaintenanceRequest,
+    MoveRequest,
     Policy,
-    PolicyOrder,
-    StartOrder,
-    StopOrder,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
 )
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.script import Teller
 from corolistener.wire.control import frames as control
-from corolistener.wire.control.requests import order_of, orders
+from corolistener.wire.control.requests import is_request, request_of
 from corolistener.wire.control.vms import plan_frame, vms_frame
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
@@ -61,7 +61,7 @@ def test_every_node_says_the_same() -> None:
     assert a.items() >= expected.items()
     assert (a["order"], a["memory_mib"], a["nodes"], a["storages"]) == (2, 4096, [1, 2], ["shared"])
     assert (a["together"], a["apart"], b["nodes"], b["node"]) == (["g"], ["h"], None, 3)
-    assert a["copies"] == [{"node": 1, "state": "running", "generation": 1, "stray": False, "stuck": ""}]
+    assert a["instances"] == [{"node": 1, "state": "running", "generation": 1, "rogue": False, "stuck": ""}]
     n1 = seen["nodes"][0]
     assert (n1["takes"], n1["why"], n1["memory_mib"], n1["free_mib"], n1["vms"], n1["maintenance"]) == (
         True,
@@ -106,7 +106,7 @@ def test_what_a_lost_node_owes_and_why() -> None:
 def test_what_was_shut_down_is_not_owed_by_anybody() -> None:
     teller = cluster("vm create a on n3", "settle", "order n1 stop a", "advance 30s")
     a = told(teller, "a")
-    assert (a["state"], a["on"], a["owed"], a["copies"]) == ("none", False, False, [])
+    assert (a["state"], a["on"], a["owed"], a["instances"]) == ("none", False, False, [])
     teller.play(["kill n3", "advance 5s"])
     assert (told(teller, "a")["state"], told(teller, "a")["owed"]) == ("none", False)
 
@@ -120,7 +120,7 @@ def test_given_up_frozen_and_moving() -> None:
     assert (a["state"], a["owed"], a["why"]) == ("none", True, "given-up")
     assert [(each["node"], each["why"], each["given_up"]) for each in a["troubles"]] == [(1, "internal error", True)]
     assert (b["frozen"], b["owed"]) == ("was started by hand on node 3", False)
-    assert [(each["node"], each["state"], each["stray"]) for each in b["copies"]] == [
+    assert [(each["node"], each["state"], each["rogue"]) for each in b["instances"]] == [
         (2, "running", False),
         (3, "suspended", True),
     ]
@@ -146,7 +146,9 @@ def test_a_disk_that_no_other_node_reaches_is_named() -> None:
 
 
 def test_maintenance_and_hypervisors_that_are_silent() -> None:
-    teller = cluster("vm create a on n1", "settle", "order n1 excuse n2", "order n1 excuse n1 drain", "hypervisor n3 stop")
+    teller = cluster(
+        "vm create a on n1", "settle", "order n1 maintenance n2", "order n1 maintenance n1 drain", "hypervisor n3 stop"
+    )
     teller.play(["advance 5s"])
     n1, n2, n3 = frame(teller)["nodes"]
     assert n1["maintenance"] == {"drained": True, "by": "operator", "leaving": False}
@@ -217,28 +219,28 @@ SET = {"priority": -3, "order": 4, "together": ["g", "h"], "apart": [], "nodes":
 
 
 @pytest.mark.parametrize(
-    ("verb", "args", "order"),
+    ("verb", "args", "wanted"),
     [
-        ("vm-start", {"vm": "a"}, StartOrder(VmName("a"))),
-        ("vm-start", {"vm": "a", "node": 2}, StartOrder(VmName("a"), N2)),
-        ("vm-stop", {"vm": "a"}, StopOrder(VmName("a"))),
-        ("vm-stop", {"vm": "a", "force": True}, StopOrder(VmName("a"), True)),
-        ("vm-move", {"vm": "a", "live": False, "to": 3}, MoveOrder(VmName("a"), N3, False)),
-        ("vm-set", {"vm": "a", "nodes": []}, PolicyOrder(VmName("a"), Policy(nodes=frozenset()))),
+        ("vm-start", {"vm": "a"}, StartRequest(VmName("a"))),
+        ("vm-start", {"vm": "a", "node": 2}, StartRequest(VmName("a"), N2)),
+        ("vm-stop", {"vm": "a"}, StopRequest(VmName("a"))),
+        ("vm-stop", {"vm": "a", "force": True}, StopRequest(VmName("a"), True)),
+        ("vm-move", {"vm": "a", "live": False, "to": 3}, MoveRequest(VmName("a"), N3, False)),
+        ("vm-set", {"vm": "a", "nodes": []}, PolicyRequest(VmName("a"), Policy(nodes=frozenset()))),
         (
             "vm-set",
             {"vm": "a", **SET},
-            PolicyOrder(VmName("a"), Policy(-3, 4, frozenset({"g", "h"}), frozenset(), frozenset({N1, N3}), False)),
+            PolicyRequest(VmName("a"), Policy(-3, 4, frozenset({"g", "h"}), frozenset(), frozenset({N1, N3}), False)),
         ),
-        ("maintenance", {"node": 2, "on": True, "drain": True}, MaintenanceOrder(N2, True, True)),
-        ("maintenance", {"node": 2, "on": False, "drain": True}, MaintenanceOrder(N2, False, False)),
-        ("fence", {"node": 3}, FenceOrder(N3)),
+        ("maintenance", {"node": 2, "on": True, "drain": True}, MaintenanceRequest(N2, True, True)),
+        ("maintenance", {"node": 2, "on": False, "drain": True}, MaintenanceRequest(N2, False, False)),
+        ("fence", {"node": 3}, FenceRequest(N3)),
     ],
 )
-def test_orders(verb: str, args: dict[str, Any], order: object) -> None:
-    assert orders(verb)
+def test_requests(verb: str, args: dict[str, Any], wanted: object) -> None:
+    assert is_request(verb)
     assert control.VERBS[verb] == control.ADMIN
-    assert order_of(verb, args, NODELIST) == order
+    assert request_of(verb, args, NODELIST) == wanted
 
 
 @pytest.mark.parametrize(
@@ -264,13 +266,13 @@ def test_orders(verb: str, args: dict[str, Any], order: object) -> None:
 )
 def test_what_is_no_order(verb: str, args: dict[str, Any]) -> None:
     with pytest.raises(RequestRefused) as refused:
-        order_of(verb, args, NODELIST)
+        request_of(verb, args, NODELIST)
     assert refused.value.code == "bad-request"
 
 
 def test_a_vm_is_not_confined_to_nodes_that_do_not_exist() -> None:
     with pytest.raises(RequestRefused) as refused:
-        order_of("vm-set", {"vm": "a", "nodes": [1, 9]}, NODELIST)
+        request_of("vm-set", {"vm": "a", "nodes": [1, 9]}, NODELIST)
     assert (refused.value.code, "9" in str(refused.value)) == ("unknown-node", True)
 
 

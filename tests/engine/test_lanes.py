@@ -20,7 +20,7 @@ from corolistener.core.protocol.actions import (
     Until,
 )
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.engine.lanes import DEADLINES_MS, KILL_MS, MIGRATION_MS, MOST, Lane
@@ -237,6 +237,6 @@ def test_what_hangs_at_a_vm_does_not_keep_it_from_being_suspended() -> None:
     assert run.begun == [1, 2]
 
 
-def test_every_family_has_a_deadline() -> None:
+def test_every_lane_kind_has_a_deadline() -> None:
     """A missing deadline would break the node at the first action of that family."""
-    assert set(DEADLINES_MS) == set(get_args(Family))
+    assert set(DEADLINES_MS) == set(get_args(LaneKind))

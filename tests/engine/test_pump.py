@@ -23,7 +23,7 @@ from corolistener.core.protocol.events import (
     TimePassed,
     VotesCounted,
 )
-from corolistener.core.protocol.lanes import Family
+from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import ConfigRequest, Heartbeat, Hello
 from corolistener.core.protocol.reasons import Reason
@@ -39,13 +39,13 @@ FILE = ConfigId(1, "a" * 64)
 CONFIG = Config(
     ME, "boot", "run", Cluster(FILE, "vm", (NodeEntry(ME, priority=5),)), cloud=CloudAddress("192.0.2.10", 32, "vmbr0")
 )
-LANES: tuple[Family, ...] = ("address", "lock", "service", "config", "store")
+LANES: tuple[LaneKind, ...] = ("address", "lock", "service", "config", "store")
 
 
 class Node:
     """A pump with fake effects, alone in its cluster. The ring returns its messages to it."""
 
-    def __init__(self, effect: type[Slow] = Prompt, lanes: tuple[Family, ...] = LANES) -> None:
+    def __init__(self, effect: type[Slow] = Prompt, lanes: tuple[LaneKind, ...] = LANES) -> None:
         self.radio, self.listener = Radio(), Listener()
         self.effects = {lane: effect() for lane in lanes}
         self.pump = Pump(CONFIG, self.effects, self.radio, self.listener)

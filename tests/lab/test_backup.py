@@ -27,7 +27,7 @@ def ledger_version(node: Node) -> tuple[int, ...]:
 def leased(node: Node) -> bool:
     """Return whether the node has a lease and a master, and the ledger is on the disks of a majority."""
     seen = status(node)
-    return bool(seen and seen["master"] and seen["lease"]["ms_left"] and seen["ledger"]["stable"])
+    return bool(seen and seen["master"] and seen["lease"]["ms_left"] and seen["ledger"]["committed"])
 
 
 def closed(node: Node) -> bool:
@@ -85,7 +85,7 @@ def test_a_disk_of_another_cluster_is_no_witness(make_cluster: MakeCluster) -> N
             node.path(directory).mkdir()
         node.power_on(start=True, pull=False)
     settled(cluster, n4, [n2, n4])
-    wait_for(lambda: status(n4)["ledger"]["stable"], "the new cluster has a ledger")
+    wait_for(lambda: status(n4)["ledger"]["committed"], "the new cluster has a ledger")
     assert ledger_version(n4) < old
 
     n8.power_on(start=True, pull=False)

@@ -46,7 +46,7 @@ def restart_daemon_with(node: Node, old: str, new: str) -> None:
     node.cli("prepare-restart")
     node.stop_daemon()
     node.start_daemon(supervised=True)
-    wait_for(lambda: status(node).get("ledger", {}).get("stable"), f"{node.name} is back")
+    wait_for(lambda: status(node).get("ledger", {}).get("committed"), f"{node.name} is back")
 
 
 def listed(node: Node, name: str) -> str:

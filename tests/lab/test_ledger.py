@@ -30,7 +30,7 @@ def agreed(nodes: Sequence[Node], least: Version = (0, 0, 0)) -> Version:
 
     def so() -> Version | None:
         seen = [status(node).get("ledger") for node in nodes]
-        whole = all(each and each["open"] and each["stable"] and each["stored"] == each["version"] for each in seen)
+        whole = all(each and each["open"] and each["committed"] and each["stored"] == each["version"] for each in seen)
         found = {each["version"] for each in seen if each}
         version = tuple(map(int, found.pop().split("."))) if whole and len(found) == 1 else ()
         return version if version >= least else None
@@ -154,7 +154,7 @@ def test_a_full_disk_acknowledges_nothing_and_catches_up_when_there_is_room(clus
     wait_for(lambda: noted(n8, "ledger-not-stored", tries=2), "it says so, and tries again")
     assert "disk is full" in noted(n8, "ledger-not-stored")[0]
     here, there = status(n8)["ledger"], status(n2)["ledger"]
-    assert (here["version"], here["stable"], there["stable"]) == (there["version"], True, True)
+    assert (here["version"], here["committed"], there["committed"]) == (there["version"], True, True)
     assert here["stored"] == ".".join(map(str, before))
     assert f"on this node's disk is version {here['stored']}" in n8.cli("status").stdout
     n8.run(["rm", "/var/lib/corolistener/fill"])

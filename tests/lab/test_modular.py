@@ -26,7 +26,7 @@ def test_the_socket_of_virtqemud_is_found() -> None:
         connected = len(noted(n1, "hypervisor-connected"))
         n1.kill_daemon()  # its supervisor starts the next process
         wait_for(lambda: len(noted(n1, "hypervisor-connected")) > connected, "the next process is connected")
-        wait_for(lambda: status(n1).get("ledger", {}).get("stable"), "and acts")
+        wait_for(lambda: status(n1).get("ledger", {}).get("committed"), "and acts")
         made.runs_on("web", n1)
         assert made.witness.starts("web") == starts
         wait_for(lambda: "qemu:///system answers" in n1.cli("check", check=False).stdout, "`check` finds the socket, too")

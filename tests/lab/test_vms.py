@@ -202,7 +202,7 @@ def test_daemons_restarted_in_turn_and_no_vm_notices() -> None:
             node.cli("prepare-restart")
             node.stop_daemon()
             node.start_daemon(supervised=True)
-            wait_for(lambda node=node: status(node).get("ledger", {}).get("stable"), f"{node.name} is back")  # type: ignore[misc]
+            wait_for(lambda node=node: status(node).get("ledger", {}).get("committed"), f"{node.name} is back")  # type: ignore[misc]
         for name, node in zip(before, made.cluster.nodes, strict=True):
             assert made.runs_on(name, node) is node
         assert {name: made.witness.starts(name) for name in before} == before
@@ -236,7 +236,7 @@ def test_only_corosync_is_restarted_on_a_node_with_vms() -> None:
         n3.stop_corosync()
         n3.start_corosync(restart="always")
         n3.start_daemon(supervised=True)
-        wait_for(lambda: status(n3).get("quorate") and status(n3)["ledger"]["stable"], "n3 is back")
+        wait_for(lambda: status(n3).get("quorate") and status(n3)["ledger"]["committed"], "n3 is back")
         assert made.runs_on("web", n3) is n3
         assert made.witness.starts("web") == starts
         assert not [call for call in made.power.calls if call.action == "off"]

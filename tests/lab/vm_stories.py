@@ -41,12 +41,18 @@ def cared_for(nodes: Iterable[Node], *names: str) -> None:
     wait_for(lambda: all(_knows(node, name) for node in nodes for name in names), f"{', '.join(names)} in everybody's care")
 
 
+def _committed(seen: dict[str, Any]) -> bool:
+    """Return whether a status shows a committed ledger. The previous release of test_upgrade calls the key `stable`."""
+    ledger = seen.get("ledger", {})
+    return bool(ledger.get("committed", ledger.get("stable")))
+
+
 def _knows(node: Node, name: str) -> bool:
     """Return whether the node's list for libvirt's hook names the VM, and its disk has a definition of the VM."""
     listed = node.path("/var/lib/corolistener/managed")
     shelf = node.path(f"/var/lib/corolistener/definitions/vm-{name}")
     known = listed.exists() and name in listed.read_text().split() and shelf.exists() and any(shelf.glob("*.xml"))
-    return known and status(node).get("ledger", {}).get("stable", False)
+    return known and _committed(status(node))
 
 
 class Vms:
@@ -129,7 +135,7 @@ class Vms:
     def capable(self, node: Node) -> bool:
         """Return whether the node's hypervisor was reached, and the cluster has a master and a committed ledger."""
         seen = status(node)
-        return bool(noted(node, "hypervisor-connected")) and seen.get("master") is not None and seen["ledger"]["stable"]
+        return bool(noted(node, "hypervisor-connected")) and seen.get("master") is not None and _committed(seen)
 
     def runs_on(self, name: str, *nodes: Node, limit: float = 90) -> Node:
         """Wait until the VM executes on exactly one node, which must be one of these. Return that node."""

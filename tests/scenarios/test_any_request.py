@@ -9,17 +9,17 @@ from corolistener.core import invariants
 from corolistener.core.machine import Core
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.protocol.events import Delivered
-from corolistener.core.protocol.messages import Ordered
+from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.requests import (
-    FenceOrder,
-    ForgetOrder,
-    MaintenanceOrder,
-    MoveOrder,
-    Order,
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    OperatorRequest,
     Policy,
-    PolicyOrder,
-    StartOrder,
-    StopOrder,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
 )
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, carriers_of, vms_of
@@ -38,16 +38,16 @@ def situation_of(s: State, node: NodeId) -> tuple[object, ...]:
     return (node == s.me, peer and (peer.disallowed, peer.inventory.complete), *(node in each for each in places))
 
 
-def requests(s: State) -> Iterator[tuple[object, list[Order]]]:
+def requests(s: State) -> Iterator[tuple[object, list[OperatorRequest]]]:
     """Yield all requests about the nodes and VMs of this cluster, grouped by their situation."""
     nodes = {node: situation_of(s, node) for node in (NodeId(0), *(entry.id for entry in s.in_force.nodes))}
     for node, there in nodes.items():
-        yield there, [FenceOrder(node), MaintenanceOrder(node, drain=True), MaintenanceOrder(node, on=False)]
+        yield there, [FenceRequest(node), MaintenanceRequest(node, drain=True), MaintenanceRequest(node, on=False)]
     for name, row in s.replica.ledger.placements.items():
         vm = (situation_of(s, row.node), row.on, bool(row.to), bool(row.frozen))
-        yield vm, [StopOrder(name), ForgetOrder(name), PolicyOrder(name, Policy(priority=1))]
+        yield vm, [StopRequest(name), ForgetRequest(name), PolicyRequest(name, Policy(priority=1))]
         for node, there in nodes.items():
-            yield (vm, there), [StartOrder(name, node), MoveOrder(name, node), MoveOrder(name, node, live=False)]
+            yield (vm, there), [StartRequest(name, node), MoveRequest(name, node), MoveRequest(name, node, live=False)]
 
 
 def copy_of(core: Core) -> Core:
@@ -68,16 +68,16 @@ class Operator:
             s = core.state
             if s.role.acting and self.turns.get(core) != core.turns:
                 self.turns[core] = core.turns
-                for situation, orders in requests(s):
+                for situation, each in requests(s):
                     if (key := (situation, s.replica.committed >= 0, s.replica.proposing)) not in self.tried:
                         self.tried.add(key)
-                        for order in orders:
-                            self.request(copy_of(core), order)
+                        for request in each:
+                            self.request(copy_of(core), request)
                         self.ask(copy_of(core))
 
-    def request(self, core: Core, order: Order) -> None:
+    def request(self, core: Core, request: OperatorRequest) -> None:
         before, now = core.state.mode, core.state.pace.last_step
-        invariants.check(core, core.step(Delivered(core.state.me, Ordered(1, order, "test")), now), before, now)
+        invariants.check(core, core.step(Delivered(core.state.me, RequestForwarded(1, request, "test")), now), before, now)
 
     def ask(self, core: Core) -> None:
         s = core.state
@@ -87,7 +87,7 @@ class Operator:
         for entry in s.in_force.nodes:
             what_if(s, {entry.id})
         for name in s.replica.ledger.placements:
-            core.objection(name, s.pace.last_step)
+            core.reason_not_to_start(name, s.pace.last_step)
 
 
 def test_every_request_in_every_situation() -> None:

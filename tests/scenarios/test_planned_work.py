@@ -59,9 +59,9 @@ def test_all_guests_shut_down_if_all_hosts_do(seed: int, nodes: int) -> None:
 @pytest.mark.parametrize(
     "commands",
     [
-        ["fault daemon-restarted n2 1 3000", "advance 100ms", "order n1 excuse n2 drain"],
-        ["hypervisor n2 stop", "advance 1s", "order n1 excuse n2 drain", "advance 1s", "hypervisor n2 start"],
-        ["order n1 excuse n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"],
+        ["fault daemon-restarted n2 1 3000", "advance 100ms", "order n1 maintenance n2 drain"],
+        ["hypervisor n2 stop", "advance 1s", "order n1 maintenance n2 drain", "advance 1s", "hypervisor n2 start"],
+        ["order n1 maintenance n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"],
     ],
     ids=["daemon just restarted", "libvirtd restarts", "daemon restarts meanwhile"],
 )
@@ -73,7 +73,7 @@ def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: 
 
 
 def test_a_drain_says_that_it_waits_for_libvirtd() -> None:
-    lines = cluster(1, 3).play(["hypervisor n2 stop", "advance 1s", "order n1 excuse n2 drain", "advance 5s"])
+    lines = cluster(1, 3).play(["hypervisor n2 stop", "advance 1s", "order n1 maintenance n2 drain", "advance 5s"])
     assert lines.count("n1 vm-not-moved vm=v2 why=its hypervisor has not reported its state yet") == 1
 
 

@@ -7,7 +7,7 @@ from corolistener.core.model.rows import Ledger, Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts, cluster
-from corolistener.sim.vms import STORAGE, Estate, read_options, read_vm
+from corolistener.sim.vms import STORAGE, VmWorld, read_options, read_vm
 from corolistener.sim.votes_faults import VOTES_FAULTS
 from corolistener.sim.world import Options, World
 
@@ -20,21 +20,21 @@ def world_of(*words: str) -> World:
     return cluster.world((30, 20, 10), options, ("on",) * 3, 1)
 
 
-def estate_of(*words: str) -> Estate:
-    estate = world_of(*words).estate
-    assert estate is not None
-    return estate
+def vm_world_of(*words: str) -> VmWorld:
+    vm_world = world_of(*words).vm_world
+    assert vm_world is not None
+    return vm_world
 
 
 def vm(name: str, *words: str) -> Vm:
     return read_vm(VmName(name), words)
 
 
-def taker(estate: Estate, row: Placed, *others: Placed, ledger: Ledger | None = None) -> NodeId | None:
+def taker(vm_world: VmWorld, row: Placed, *others: Placed, ledger: Ledger | None = None) -> NodeId | None:
     """Node 3 is lost."""
     ledger = ledger or Ledger()
     ledger.take(Rows(placed=(row, *others)))
-    return accounts.taker(estate, {N1, N2}, ledger, row)
+    return accounts.taker(vm_world, {N1, N2}, ledger, row)
 
 
 def test_a_majority_is_more_than_half_of_all_machines() -> None:
@@ -84,21 +84,21 @@ def test_one_obstacle(
     options: tuple[str, ...], lost: str, others: tuple[tuple[NodeId, str], ...], where: NodeId | None
 ) -> None:
     rows = [Placed(vm(f"v{number}", *words.split()), node) for number, (node, words) in enumerate(others)]
-    assert taker(estate_of(*options), Placed(vm("lost", *lost.split()), N3), *rows) == where
+    assert taker(vm_world_of(*options), Placed(vm("lost", *lost.split()), N3), *rows) == where
 
 
 def test_a_node_in_maintenance_takes_none() -> None:
     ledger = Ledger()
     ledger.take(Rows(maintenance=(Maintenance(N1),)))
-    assert taker(estate_of(), Placed(vm("lost"), N3), ledger=ledger) == N2
+    assert taker(vm_world_of(), Placed(vm("lost"), N3), ledger=ledger) == N2
 
 
 def test_storage_that_is_not_reached() -> None:
-    estate = estate_of()
-    estate.nodes[N1].hypervisor.storages.discard(STORAGE)
-    assert taker(estate, Placed(vm("lost"), N3)) == N2
+    vm_world = vm_world_of()
+    vm_world.nodes[N1].hypervisor.storages.discard(STORAGE)
+    assert taker(vm_world, Placed(vm("lost"), N3)) == N2
 
 
 def test_a_vm_that_is_shut_down_takes_no_room() -> None:
     off = Placed(vm("off", "memory=4G"), N1, on=False)
-    assert taker(estate_of("memory=4G"), Placed(vm("lost", "memory=4G"), N3), off) == N1
+    assert taker(vm_world_of("memory=4G"), Placed(vm("lost", "memory=4G"), N3), off) == N1

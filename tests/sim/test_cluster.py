@@ -17,12 +17,12 @@ def test_the_world_imports_neither_checkers_nor_vms() -> None:
 def test_vms_from_the_options_are_checked() -> None:
     world = cluster.world([2, 1], Options(vms=VmOptions()))
     assert world.checker.vms is not None
-    assert world.checker.vms.estate is world.estate
+    assert world.checker.vms.vm_world is world.vm_world
 
 
 def test_vms_that_are_plugged_in_later_are_checked() -> None:
     world = cluster.world([2, 1])
-    assert [world.estate, world.checker.vms] == [None, None]
+    assert [world.vm_world, world.checker.vms] == [None, None]
     cluster.plug_in(world, VmOptions())
     assert world.checker.vms is not None
-    assert world.checker.vms.estate is world.estate
+    assert world.checker.vms.vm_world is world.vm_world

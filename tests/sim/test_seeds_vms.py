@@ -23,9 +23,9 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play(_drawn(seed)), play(_drawn(seed))
     assert _heard(first) == _heard(second)
-    assert first.world.estate is not None
-    assert second.world.estate is not None
-    assert first.world.estate.executions.past == second.world.estate.executions.past
+    assert first.world.vm_world is not None
+    assert second.world.vm_world is not None
+    assert first.world.vm_world.executions.past == second.world.vm_world.executions.past
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -61,4 +61,4 @@ def test_all_conditions_about_vms_come_true_in_some_run() -> None:
 def test_without_vms_nothing_of_them_is_drawn() -> None:
     plan = draw(3)
     assert plan.options.vms is None
-    assert Played(plan).world.estate is None
+    assert Played(plan).world.vm_world is None

@@ -23,7 +23,7 @@ SENDER = NodeId(7)
 
 def test_every_message_has_a_number_and_a_strategy() -> None:
     assert set(MESSAGES) == set(get_args(messages.Message))
-    assert set(ring.TYPES.values()) | {messages.Proposed, messages.Ordered} == set(get_args(messages.Message))
+    assert set(ring.TYPES.values()) | {messages.Proposed, messages.RequestForwarded} == set(get_args(messages.Message))
     assert set(ring.CHANGES.values()) == set(get_args(edits.Change))
     assert ring.PROPOSED not in ring.TYPES
 
@@ -88,7 +88,7 @@ def _decoded_or_refused(data: bytes) -> None:
 
 
 @settings(max_examples=60, deadline=None)
-@given(ANY.filter(lambda message: not isinstance(message, messages.Proposed | messages.Ordered)))
+@given(ANY.filter(lambda message: not isinstance(message, messages.Proposed | messages.RequestForwarded)))
 def test_unknown_fields_of_a_newer_peer_are_ignored(message: messages.Message) -> None:
     raw = ring.encode(message)
     body = msgspec.msgpack.decode(raw[4:])

@@ -31,7 +31,7 @@ def deadline(s: FencingScope) -> list[Instant]:
     attempts = s.fencing.attempts.values()
     at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
     at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
-    return [*at, *s.fencing.spared.values(), *start_grace.deadline(s)]
+    return [*at, *s.fencing.grace_until.values(), *start_grace.deadline(s)]
 
 
 def fence_lost(s: FencingScope, now: Instant) -> None:
@@ -43,7 +43,7 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
     ready = [node for node in wanted if node in s.fencing.requested or start_grace.over(s, node, now)]
-    for node in [node for node in ready if now >= fencing.spared.get(node, now)]:
+    for node in [node for node in ready if now >= fencing.grace_until.get(node, now)]:
         _attempt(s, node, now)
 
 
@@ -62,7 +62,7 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     if attempt.done_at is not None:
         _judge(s, node, attempt, now)
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
-        attempt.boot, attempt.ticket, attempt.spared = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
+        attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
         s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
 
@@ -80,8 +80,8 @@ def cancel_for_returned(s: FencingScope) -> None:
     fence agent finishes would be switched off repeatedly.
     """
     for node, attempt in sorted(s.fencing.attempts.items()):
-        if attempt.ticket is not None and not attempt.spared and presence.here(s, node):
-            attempt.spared = True
+        if attempt.ticket is not None and not attempt.cancelled and presence.here(s, node):
+            attempt.cancelled = True
             s.out.note(NoteCode.FENCE_REFUSED, node=node, why="returned")
             s.out.do(CancelFence(s.out.ticket(), node))
 

@@ -35,8 +35,8 @@ def may_be_ended(s: FencingScope, node: NodeId) -> bool:
     if len(s.in_force.nodes) == 2 and node == min(entry.id for entry in s.in_force.nodes):
         return False
     others = [other for other in s.group.present if other != node]
-    spared = node in s.replica.ledger.maintenance or agents.in_flight(s, node)
-    return node != s.elected.master and s.quorum.holds(others) and s.replica.ledger.panic is None and not spared
+    exempt = node in s.replica.ledger.maintenance or agents.in_flight(s, node)
+    return node != s.elected.master and s.quorum.holds(others) and s.replica.ledger.panic is None and not exempt
 
 
 def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:

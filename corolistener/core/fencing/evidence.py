@@ -14,7 +14,7 @@ class Attempt:
     """The state of fencing one boot of a node: the fence agent is running, has succeeded, or waits for a retry.
 
     - `done_at`: when the agent reported that the node is off.
-    - `spared`: True if the agent was cancelled because the node returned.
+    - `cancelled`: True if the agent was cancelled because the node returned.
     - `why`: why the last attempt failed; '' if no attempt has failed.
     """
 
@@ -23,7 +23,7 @@ class Attempt:
     failures: int = 0
     retry_at: Instant = Instant(0)
     done_at: Instant | None = None
-    spared: bool = False
+    cancelled: bool = False
     why: str = ""
 
 
@@ -47,7 +47,7 @@ class Fencing:
 
     - `gone`: when each node became unreachable.
     - `alive`: the nodes whose daemon was running when the node was lost.
-    - `spared`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
+    - `grace_until`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
     - `evidence`: observations that may become a proof.
     - `attempts`: this node's fencing attempts, by lost node.
     - `met`: the nodes that a member has seen since the cluster started.
@@ -57,7 +57,7 @@ class Fencing:
 
     gone: dict[NodeId, Instant] = field(default_factory=dict)
     alive: set[NodeId] = field(default_factory=set)
-    spared: dict[NodeId, Instant] = field(default_factory=dict)
+    grace_until: dict[NodeId, Instant] = field(default_factory=dict)
     evidence: dict[NodeId, Proven] = field(default_factory=dict)
     attempts: dict[NodeId, Attempt] = field(default_factory=dict)
     met: frozenset[NodeId] = frozenset()
@@ -89,7 +89,7 @@ class Fencing:
         """Delete everything that was recorded about the absence of a node, because it is back."""
         self.gone.pop(node, None)
         self.alive.discard(node)
-        self.spared.pop(node, None)
+        self.grace_until.pop(node, None)
         self.evidence.pop(node, None)
         self.requested.discard(node)
         self.awaited.pop(node, None)
@@ -99,7 +99,7 @@ class Fencing:
         view, and lost nodes may have returned unnoticed in that time."""
         self.gone.clear()
         self.alive.clear()
-        self.spared.clear()
+        self.grace_until.clear()
         self.evidence.clear()
         self.awaited.clear()
 

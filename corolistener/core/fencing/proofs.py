@@ -91,7 +91,7 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
         if node in fact.alive:
             s.fencing.alive.add(node)
         if node in fact.pending:
-            s.fencing.spared[node] = Instant(fact.pending[node] + s.config.timing.restart_ms)
+            s.fencing.grace_until[node] = Instant(fact.pending[node] + s.config.timing.restart_ms)
 
 
 def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:

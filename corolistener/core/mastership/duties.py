@@ -194,18 +194,18 @@ class Duties:
         return first is None or first.attempted
 
 
-def wanted(duties: Duties, acting: bool, cleared: bool, planned: bool, addressed: bool) -> dict[DutyName, bool]:
+def wanted(duties: Duties, acting: bool, no_other_holder: bool, planned: bool, addressed: bool) -> dict[DutyName, bool]:
     """Return which duties are wanted now.
 
     - `acting`: True if this node is master and may act.
-    - `cleared`: True if no former master can still run the service.
+    - `no_other_holder`: True if no former master can still run the service.
     - `planned`: True if this node hands over mastership in an orderly way, and so stops the service first.
     - `addressed`: True if a cloud IP is configured.
     """
     if not acting:
         return _wanted_while_releasing(duties, planned)
     addressing = addressed and not duties.address.attempted
-    start = cleared and not addressing
+    start = no_other_holder and not addressing
     relocated = duties.relocated_lock.keeps
     moved = relocated or duties.database.had is True
     locked = duties.service_lock.had is True or duties.service_lock.found

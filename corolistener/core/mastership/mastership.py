@@ -262,11 +262,11 @@ def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
         s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
-def _take_up(s: MastershipScope, duty: Duty, wish: bool, now: Instant) -> None:
-    reason = Reason.RETRIED if duty.failures and duty.toward == wish else s.why_not
+def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
+    reason = Reason.RETRIED if duty.failures and duty.toward == wanted else s.why_not
     ticket = s.out.ticket(Owner.DUTIES)
     address = s.config.cloud or NO_ADDRESS
-    if wish:
+    if wanted:
         assert s.lease.ends is not None
         if reason is not Reason.RETRIED:
             had_before = duty.toward and duty.tried
@@ -280,7 +280,7 @@ def _take_up(s: MastershipScope, duty: Duty, wish: bool, now: Instant) -> None:
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)
     else:
         action = duty_actions.letting_go(duty.name, ticket, reason, address)
-    duty.begin(ticket, wish, isinstance(action, KillService))
+    duty.begin(ticket, wanted, isinstance(action, KillService))
     s.out.do(action)
 
 
@@ -303,7 +303,7 @@ def say(s: MastershipScope, now: Instant) -> None:
 
 def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     """Leave the group when nothing runs here, or if this node cannot check its VMs. `held`: this node may still serve."""
-    still = not held and (watchdog.suspended(s) or watchdog.spared(s, now)) and not image_locks.leaves_locks(s)
+    still = not held and (watchdog.suspended(s) or watchdog.all_exempt(s, now)) and not image_locks.leaves_locks(s)
     still = still and (departure.told_at_rest(s) or not unlisted.named(s))
     if _blind(s):
         s.mode = Mode.LEFT  # send no `Farewell`, which would count as a proof: this node cannot check that no VM runs here

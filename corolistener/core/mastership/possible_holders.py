@@ -1,4 +1,4 @@
-"""Possible holders (`claims`): nodes that may still run the service, reachable or not."""
+"""Possible holders: nodes that may still run the service, reachable or not."""
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership.facts import (
@@ -22,7 +22,7 @@ def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
     """
     for node in fact.nodes:
         if node in s.holders.possible:
-            s.holders.possible[node] = max(now, s.fencing.spared.get(node, now))
+            s.holders.possible[node] = max(now, s.fencing.grace_until.get(node, now))
         if node == s.elected.master:
             s.holders.former = node
     _need_proofs(s)
@@ -66,7 +66,7 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """
     formed = fact.formed
     known = {node for node, since in s.holders.possible.items() if since is not None} - s.holders.doubted
-    s.holders.possible = _claims(s, formed, now)
+    s.holders.possible = _possible_holders(s, formed, now)
     alone = set(s.group.ring_nodes) - set(s.group.here) - set(s.group.pending)
     silent = (s.holders.absent | s.holders.unattended) - set(formed.peers)
     s.holders.unattended = set(formed.unattended) | (((known & alone) | silent) & set(s.holders.possible))
@@ -76,14 +76,14 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     _need_proofs(s)
 
 
-def _claims(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
+def _possible_holders(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
     """Return when each possible holder became unreachable: None if it is reachable, `now` if this node did not see the loss."""
     saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
-    claims: dict[NodeId, Instant | None] = {}
-    for node in sorted(formed.claims):
+    holders: dict[NodeId, Instant | None] = {}
+    for node in sorted(formed.holders):
         known = s.holders.possible.get(node) if saw else None
-        claims[node] = None if node in formed.peers or node in s.group.pending else known if known is not None else now
-    return claims
+        holders[node] = None if node in formed.peers or node in s.group.pending else known if known is not None else now
+    return holders
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:

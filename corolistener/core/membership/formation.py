@@ -86,7 +86,7 @@ class Formed:
     nodes: tuple[NodeEntry, ...]
     database: bool
     epoch: Epoch
-    claims: frozenset[NodeId]
+    holders: frozenset[NodeId]
     unattended: frozenset[NodeId]
     pending: frozenset[NodeId]
     master: NodeId | None
@@ -110,7 +110,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
     force = committed if committed is not None and committed.config.version > first.agreed.version else None
     shut_out = _quarantined(hellos, current, behind)
-    claims, unattended = _claims(hellos, current)
+    holders, unattended = _possible_holders(hellos, current)
     doubtful = doubts.doubted(hellos)
     return Formed(
         peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
@@ -118,7 +118,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
         nodes=force.nodes if force is not None else first.nodes,
         database=any(hellos[node].database for node in current),
         epoch=_next_epoch(hellos, ring),
-        claims=claims,
+        holders=holders,
         unattended=unattended,
         pending=pending - set(hellos),
         master=first.master or None,
@@ -153,7 +153,7 @@ def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: fro
     return shut_out
 
 
-def _claims(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
+def _possible_holders(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
     """Return the possible holders of the service, and those of them that are absent and reported as unattended."""
     # Ignore the `claims` of nodes with an older epoch. They can list a possible holder of the service that the cluster has
     # since ruled out, and no member could rule it out a second time.

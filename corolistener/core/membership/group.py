@@ -275,8 +275,8 @@ class Group:
         """Form the view from the collected Hellos, and finish the state exchange."""
         formed = form(self.said, self.ring, self.committed)
         if self.freed:
-            kept = [each - self.freed for each in (formed.claims, formed.unattended, formed.pending)]
-            formed = replace(formed, claims=kept[0], unattended=kept[1], pending=kept[2])
+            kept = [each - self.freed for each in (formed.holders, formed.unattended, formed.pending)]
+            formed = replace(formed, holders=kept[0], unattended=kept[1], pending=kept[2])
         self.said.clear()
         self.open = False
         self.peers = dict(formed.peers)

@@ -33,7 +33,7 @@ from corolistener.core.protocol.messages import Absent, Committed, DutiesRelease
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
 
-NOBODY: frozenset[int] = frozenset()
+NO_PIDS: frozenset[int] = frozenset()
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ class Processes:
         """Nodes on which a process has joined since their daemon's Hello. That process may be a restarted daemon."""
         found = set()
         for node, pid in self.said.items():
-            if len(there := self.here.get(node, NOBODY)) > 1 and there - {pid} - self.beside[node]:
+            if len(there := self.here.get(node, NO_PIDS)) > 1 and there - {pid} - self.beside[node]:
                 found.add(node)
         return found
 
@@ -110,8 +110,8 @@ class Processes:
         before, self.here = self.here, _by_node(event.processes)
         lost: dict[NodeId, Departure] = {}
         for node, why in event.left:
-            there = self.here.get(node, NOBODY)
-            if there and self._daemon(node) not in before.get(node, NOBODY) - there:
+            there = self.here.get(node, NO_PIDS)
+            if there and self._daemon(node) not in before.get(node, NO_PIDS) - there:
                 continue  # the process that left was not the daemon
             lost[node] = why
             self.said.pop(node, None)
@@ -140,8 +140,8 @@ class Processes:
 
     def _spoke(self, node: NodeId, pid: int, out: Out) -> tuple[Event, ...]:
         """Record the process as its node's daemon. Return a group change if the node was in `gone`."""
-        others = self.here.get(node, NOBODY) - {pid}
-        for other in sorted(others - self.beside.get(node, NOBODY)):
+        others = self.here.get(node, NO_PIDS) - {pid}
+        for other in sorted(others - self.beside.get(node, NO_PIDS)):
             out.note(NoteCode.SECOND_PROCESS, node=node, pid=other, daemon=pid)
         self.said[node], self.beside[node] = pid, others
         self.known.add(node)

@@ -28,7 +28,7 @@ class Pace:
     """Latest time of the next step if no event arrives."""
     due: Instant | None = None
     """Latest time of the next full pass if no event arrives. Heartbeats and watchdog feeding continue without a pass."""
-    silent: bool = False
+    last_pass_was_idle: bool = False
     """True if the last full pass left no work, so that another pass is unnecessary until a new event arrives."""
 
 

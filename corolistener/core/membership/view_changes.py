@@ -181,7 +181,7 @@ def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     s.group.gone[sender] = "farewell"
 
 
-def vacated_delivered(s: MembershipScope, sender: NodeId) -> Facts:
+def duties_released_delivered(s: MembershipScope, sender: NodeId) -> Facts:
     """Record that a node's daemon has stopped permanently and holds no duties. Do nothing if the node is in the view."""
     if sender in s.group.peers:
         return

@@ -13,7 +13,7 @@ from corolistener.core.model.later import Extra, Later
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 
-NOBODY = NodeId(0)
+NO_NODE = NodeId(0)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,7 +56,7 @@ class Placed:
     vm: Vm
     node: NodeId
     generation: int = 1
-    to: NodeId = NOBODY
+    to: NodeId = NO_NODE
     on: bool = True
     frozen: str = ""
     live: bool = True
@@ -73,7 +73,7 @@ class Placed:
     @property
     def holders(self) -> tuple[NodeId, ...]:
         """The nodes that may hold the VM's memory."""
-        return (self.node,) if self.to == NOBODY else (self.node, self.to)
+        return (self.node,) if self.to == NO_NODE else (self.node, self.to)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
-from corolistener.core.protocol.messages import Ordered
+from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.open_requests import OpenRequests
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -32,6 +32,6 @@ class PendingRequests:
     """
 
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
-    queue: list[tuple[NodeId, Ordered]] = field(default_factory=list)
+    queue: list[tuple[NodeId, RequestForwarded]] = field(default_factory=list)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)

@@ -10,32 +10,32 @@ from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import planner
-from corolistener.core.protocol.requests import PolicyOrder
+from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.ids import NodeId, VmName
 
 
-def objection(s: LedgerScope, order: PolicyOrder) -> str:
+def objection(s: LedgerScope, request: PolicyRequest) -> str:
     """Return why the VM could never run after this policy change; '' if the change is acceptable.
 
     If the VM's policy was already contradictory, the change is accepted, because an operator can correct the VMs involved only
     one at a time.
     """
     rows = s.replica.ledger.placements
-    vms = {name: row.vm for name, row in rows.items() if row.on or name == order.name}
-    before = vms.setdefault(order.name, Vm(order.name, 0))
-    after = _changed(before, order)
+    vms = {name: row.vm for name, row in rows.items() if row.on or name == request.name}
+    before = vms.setdefault(request.name, Vm(request.name, 0))
+    after = _changed(before, request)
     nodes, names = (
         [entry.id for entry in s.in_force.nodes],
         {entry.id: presence.called(s, entry.id) for entry in s.in_force.nodes},
     )
     if (before.together, before.apart, before.nodes) == (after.together, after.apart, after.nodes):
         return ""
-    why = _contradiction({**vms, order.name: after}, after, nodes, names)
+    why = _contradiction({**vms, request.name: after}, after, nodes, names)
     return "" if why and _contradiction(vms, before, nodes, names) else why
 
 
-def _changed(vm: Vm, order: PolicyOrder) -> Vm:
-    policy = order.policy
+def _changed(vm: Vm, request: PolicyRequest) -> Vm:
+    policy = request.policy
     return replace(
         vm,
         together=vm.together if policy.together is None else policy.together,

@@ -12,7 +12,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Message
-from corolistener.core.protocol.requests import Order
+from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, Ticket, VmName
 
 
@@ -327,11 +327,11 @@ class ConfirmAsked:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderAsked:
+class RequestMade:
     """An operator, `by`, sends a request about VMs or nodes to this node."""
 
     request: int
-    order: Order
+    body: OperatorRequest
     by: str = ""
 
 
@@ -391,7 +391,7 @@ Event = (
     | LinksSurveyed
     | ConfirmAsked
     | AlarmAsked
-    | OrderAsked
+    | RequestMade
     | LedgerAsked
     | TimePassed
 )

@@ -38,11 +38,11 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 
-Family = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
+LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
 """Kinds of lanes. One effect carries out all actions of a kind."""
 
 
-def family_of(action: TicketedAction) -> Family:
+def lane_kind(action: TicketedAction) -> LaneKind:
     """Return the kind of lane that an action needs."""
     match action:
         case HoldAddress() | AnnounceAddress() | DropAddress():
@@ -77,4 +77,4 @@ def lane_of(action: TicketedAction) -> str:
         case Fence() | CancelFence():
             return f"fence:{action.node}"
         case _:
-            return family_of(action)
+            return lane_kind(action)

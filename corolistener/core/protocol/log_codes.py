@@ -88,7 +88,7 @@ class NoteCode(Enum):
     VM_WAITS = "vms-wait"
     VM_FORGOTTEN = "vm-forgotten"
     VM_FROZEN = "vm-frozen"
-    VM_ROGUE = "vm-stray"
+    VM_ROGUE = "vm-rogue"
     VM_FAILED = "vm-failed"
     VM_CRASHED = "vm-crashed"
     VM_PAUSED = "vm-paused"

@@ -13,7 +13,7 @@ from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.requests import Order
+from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, VmName
 
 TEXT_MOST = 512 * 1024
@@ -218,11 +218,11 @@ class Verdict:
 
 
 @dataclass(frozen=True, slots=True)
-class Ordered:
+class RequestForwarded:
     """A request of the operator `by`, forwarded by the sender. The master, or the node that has the VM, executes it."""
 
     request: int
-    order: Order
+    body: OperatorRequest
     by: str = ""
 
 
@@ -356,7 +356,7 @@ Message = (
     | OpenLedger
     | Verdict
     | Proposed
-    | Ordered
+    | RequestForwarded
     | Granted
     | Definition
     | DefinitionRequest

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from corolistener.core.protocol.actions import Answer, Multicast
-from corolistener.core.protocol.messages import Ordered, Proposed
+from corolistener.core.protocol.messages import Proposed, RequestForwarded
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId
 
@@ -29,7 +29,7 @@ class OpenRequests:
     def __contains__(self, number: int) -> bool:
         return number in self.until
 
-    def send(self, message: Ordered | Proposed, until: Instant, out: Out) -> None:
+    def send(self, message: RequestForwarded | Proposed, until: Instant, out: Out) -> None:
         """Send a request to all members, and wait for its answer."""
         self.until[message.request] = until
         out.do(Multicast(message))

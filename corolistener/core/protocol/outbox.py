@@ -33,7 +33,7 @@ class Out:
     hello: bool = False
     """True if this node must send a new Hello, so that all members learn of a change at the same time."""
     told: dict[str, str] = field(default_factory=dict)
-    """The last log entry with each key (`State.tell`)."""
+    """The last log entry with each key (`MembershipScope.tell`)."""
     tickets: int = 0
     owners: dict[Ticket, Owner] = field(default_factory=dict)
     """The owner of each action in flight."""

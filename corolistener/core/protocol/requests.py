@@ -18,7 +18,7 @@ class Policy:
 
 
 @dataclass(frozen=True, slots=True)
-class StartOrder:
+class StartRequest:
     """Start the VM on `node`, or on its previous node if `node` is 0."""
 
     name: VmName
@@ -26,7 +26,7 @@ class StartOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class StopOrder:
+class StopRequest:
     """Shut the VM down and do not start it again. If `force` is True, destroy the instance without a guest shutdown."""
 
     name: VmName
@@ -34,7 +34,7 @@ class StopOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class MoveOrder:
+class MoveRequest:
     """Move the VM to node `to`, or by default to the suitable node with the most free memory. `live` selects live migration."""
 
     name: VmName
@@ -43,7 +43,7 @@ class MoveOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class PolicyOrder:
+class PolicyRequest:
     """Change the policy of a VM. The node that has the VM carries this out."""
 
     name: VmName
@@ -51,14 +51,14 @@ class PolicyOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class ForgetOrder:
+class ForgetRequest:
     """Remove the VM from the ledger. The cluster no longer starts the VM, and its name can be reused."""
 
     name: VmName
 
 
 @dataclass(frozen=True, slots=True)
-class MaintenanceOrder:
+class MaintenanceRequest:
     """Start or end the maintenance of a node. No VMs are placed on a node in maintenance.
 
     - `on`: True to start the maintenance, False to end it.
@@ -73,10 +73,10 @@ class MaintenanceOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class FenceOrder:
+class FenceRequest:
     """Fence a lost node immediately, using its fence agents."""
 
     node: NodeId
 
 
-Order = StartOrder | StopOrder | MoveOrder | PolicyOrder | MaintenanceOrder | FenceOrder | ForgetOrder
+OperatorRequest = StartRequest | StopRequest | MoveRequest | PolicyRequest | MaintenanceRequest | FenceRequest | ForgetRequest

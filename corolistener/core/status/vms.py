@@ -97,7 +97,7 @@ class CarrierStatus:
 
 
 @dataclass(slots=True)
-class Sight:
+class MemberReports:
     """The members' reports about the selected VMs.
 
     `refused` holds the VMs of lost nodes that fit on no node. It is computed on first use, and is None until then.
@@ -120,8 +120,8 @@ def vms_of(s: StatusScope, selection: Selection) -> tuple[tuple[VmStatus, ...], 
     found = sorted(there if selection.names is None else selection.names & there)
     chosen = [name for name in found if name > selection.after]
     page = chosen[: selection.most]
-    sight = _sight(s, set(page)) if page else Sight()
-    return tuple(_status(s, rows[name], sight) for name in page), len(chosen) > len(page)
+    members = _sight(s, set(page)) if page else MemberReports()
+    return tuple(_status(s, rows[name], members) for name in page), len(chosen) > len(page)
 
 
 def counts_of(s: StatusScope) -> tuple[Counter[str], Counter[str]]:
@@ -142,14 +142,14 @@ def waiting(s: StatusScope) -> dict[str, list[VmName]]:
 
 def _survey(s: StatusScope) -> tuple[Counter[str], dict[str, list[VmName]]]:
     rows, found = s.replica.ledger.placements, defaultdict[str, list[VmName]](list)
-    sight, states = _sight(s, set(rows)), Counter[str]()
+    members, states = _sight(s, set(rows)), Counter[str]()
     for name, row in sorted(rows.items()):
-        state = _state(s, row, sight)
-        why, _ = _owed(s, row, state, sight)
+        state = _state(s, row, members)
+        why, _ = _owed(s, row, state, members)
         states[state if state != "none" else "down" if row.on else "off"] += 1
-        if not why and any(report.unkept for node, report in sight.reports[name].items() if node in row.holders):
+        if not why and any(report.unkept for node, report in members.reports[name].items() if node in row.holders):
             why = UNKEPT
-        if not why and row.on and _bound(row, sight, _lacks(row, sight)):
+        if not why and row.on and _bound(row, members, _lacks(row, members)):
             why = BOUND
         if why:
             found[why].append(name)
@@ -175,66 +175,66 @@ def _unplaced(s: StatusScope) -> list[VmName]:
     return sorted(found)
 
 
-def _status(s: StatusScope, row: Placed, sight: Sight) -> VmStatus:
-    name, state = row.vm.name, _state(s, row, sight)
-    why, refusals = _owed(s, row, state, sight)
-    reports, troubles = sorted(sight.reports[name].items()), sorted(sight.troubles[name].items())
+def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
+    name, state = row.vm.name, _state(s, row, members)
+    why, refusals = _owed(s, row, state, members)
+    reports, troubles = sorted(members.reports[name].items()), sorted(members.troubles[name].items())
     held = [report for node, report in reports if node in row.holders]
     pause = next((each.pause for each in held if each.pause), "")
     unmanaged = next((each.unmanaged for each in held if each.unmanaged), "")
     shown = pause if state == VmState.SUSPENDED.value else ""
-    others, local = tuple(sorted(sight.others[name].items())), _local(row, sight)
+    others, local = tuple(sorted(members.others[name].items())), _local(row, members)
     unkept = next((each.unkept for each in held if each.unkept), "")
     said = next(filter(None, (agents.last_words(s, node) for node in row.holders)), "") if why == "no-proof" else ""
-    lacks = _lacks(row, sight)
+    lacks = _lacks(row, members)
     return VmStatus(
         *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
         lacks=lacks,
-        bound=_bound(row, sight, lacks),
+        bound=_bound(row, members, lacks),
     )
 
 
-def _lacks(row: Placed, sight: Sight) -> tuple[tuple[NodeId, str], ...]:
+def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
     """Return the other members that lack something that the VM needs, and the first such need of each."""
     needs = needs_of(row.vm)
     if not needs:
         return ()
-    others = ((node, lacking(needs, lacks)) for node, lacks in sight.lacks.items() if node not in row.holders)
+    others = ((node, lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
     return tuple((node, min(missing)) for node, missing in others if missing)
 
 
-def _bound(row: Placed, sight: Sight, lacks: tuple[tuple[NodeId, str], ...]) -> str:
+def _bound(row: Placed, members: MemberReports, lacks: tuple[tuple[NodeId, str], ...]) -> str:
     """If every other member lacks a need of the VM, return the first such need; else return ''."""
-    return lacks[0][1] if lacks and len(lacks) == len(sight.lacks.keys() - set(row.holders)) else ""
+    return lacks[0][1] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
 
 
-def _sight(s: StatusScope, names: set[VmName]) -> Sight:
-    sight = Sight(present=frozenset(s.group.present))
-    for node in sorted(sight.present):
+def _sight(s: StatusScope, names: set[VmName]) -> MemberReports:
+    members = MemberReports(present=frozenset(s.group.present))
+    for node in sorted(members.present):
         peer = s.group.peers[node]
         for report in peer.inventory.instances:
             row = s.replica.ledger.row_of(report.vm)
             if row is not None and row.vm.name in names:
-                sight.reports[row.vm.name][node] = report
+                members.reports[row.vm.name][node] = report
             elif report.vm.name in names:
-                sight.others[report.vm.name][node] = report.vm.uuid
+                members.others[report.vm.name][node] = report.vm.uuid
         for name, uuid in peer.inventory.blocked:
             if name in names:
-                sight.others[name][node] = uuid
+                members.others[name][node] = uuid
         for trouble in peer.inventory.troubles:
             if trouble.name in names:
-                sight.troubles[trouble.name][node] = trouble
+                members.troubles[trouble.name][node] = trouble
         if peer.capacity is not None:
-            sight.carriers += 1
-            sight.lacks[node] = peer.capacity.lacks
-            sight.storages.update(peer.capacity.storages)
-    return sight
+            members.carriers += 1
+            members.lacks[node] = peer.capacity.lacks
+            members.storages.update(peer.capacity.storages)
+    return members
 
 
-def _state(s: StatusScope, row: Placed, sight: Sight) -> str:
+def _state(s: StatusScope, row: Placed, members: MemberReports) -> str:
     """Return the value of `VmStatus.state`. The first rule that applies decides."""
-    present = [node for node in row.holders if node in sight.present]
-    reports = [sight.reports[row.vm.name][node] for node in present if node in sight.reports[row.vm.name]]
+    present = [node for node in row.holders if node in members.present]
+    reports = [members.reports[row.vm.name][node] for node in present if node in members.reports[row.vm.name]]
     states = [report.state for report in reports]
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
@@ -246,7 +246,7 @@ def _state(s: StatusScope, row: Placed, sight: Sight) -> str:
         return IN_DOUBT
     if reports:
         return _state_in_operation(row, reports)
-    return _state_without_instance(s, row, present, sight)
+    return _state_without_instance(s, row, present, members)
 
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:
@@ -261,18 +261,18 @@ def _state_in_operation(row: Placed, reports: list[Report]) -> str:
     return "starting" if row.on and not any(report.generation for report in reports) else IN_DOUBT
 
 
-def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], sight: Sight) -> str:
+def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], members: MemberReports) -> str:
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
-    return "starting" if row.on and not row.frozen and not ended and not _given_up(row, sight) else "none"
+    return "starting" if row.on and not row.frozen and not ended and not _given_up(row, members) else "none"
 
 
-def _given_up(row: Placed, sight: Sight) -> bool:
-    trouble = sight.troubles[row.vm.name].get(row.node)
+def _given_up(row: Placed, members: MemberReports) -> bool:
+    trouble = members.troubles[row.vm.name].get(row.node)
     return trouble is not None and trouble.given_up == row.generation
 
 
-def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, tuple[Refusal, ...]]:
+def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
     """Return why a VM that should run is not being started, and why nodes were rejected for it. The reason is ''
     for other VMs."""
     ledger = s.replica.ledger
@@ -283,12 +283,12 @@ def _owed(s: StatusScope, row: Placed, state: str, sight: Sight) -> tuple[str, t
     if row.frozen:
         return "frozen", ()
     if state == "none":
-        return ("given-up" if _given_up(row, sight) else ""), ()
+        return ("given-up" if _given_up(row, members) else ""), ()
     if any(ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
-    if sight.refused is None:
-        sight.refused = _refused(s)
-    refusals = sight.refused.get(row.vm.name)
+    if members.refused is None:
+        members.refused = _refused(s)
+    refusals = members.refused.get(row.vm.name)
     return ("no-room", refusals) if refusals is not None else ("manager" if s.config.serving.relocates else "soon", ())
 
 
@@ -303,10 +303,10 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
 
 
-def _local(row: Placed, sight: Sight) -> tuple[str, ...]:
+def _local(row: Placed, members: MemberReports) -> tuple[str, ...]:
     """Return the VM's storages that fewer than two members reach; empty if there is only one member."""
-    alone = sight.carriers > 1 and row.vm.storages
-    return tuple(sorted(each for each in row.vm.storages if sight.storages[each] < 2)) if alone else ()
+    alone = members.carriers > 1 and row.vm.storages
+    return tuple(sorted(each for each in row.vm.storages if members.storages[each] < 2)) if alone else ()
 
 
 # -- nodes

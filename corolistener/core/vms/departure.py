@@ -7,9 +7,9 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Ordered
+from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.protocol.requests import MaintenanceOrder
+from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.vms.instance import SHUT_DOWN_MS
 from corolistener.core.vms.reconciler import EMPTYING_MS
 from corolistener.core.vms.scope import VmsScope
@@ -40,7 +40,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
     maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
     if now >= s.departure.ask_at and (maintenance is None or (drain and not maintenance.drained)):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
-        s.out.do(Multicast(Ordered(0, MaintenanceOrder(s.me, drain=drain, leaving=True), f"node {s.me}")))
+        s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
 
 
 def must_empty(s: VmsScope, now: Instant) -> bool:

@@ -13,7 +13,7 @@ from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewF
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, Report, VmState
-from corolistener.core.model.rows import NOBODY, Placed, Version, same_term
+from corolistener.core.model.rows import NO_NODE, Placed, Version, same_term
 from corolistener.core.protocol.actions import (
     MarkVm,
     MigrateVm,
@@ -180,10 +180,10 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
     row = s.replica.ledger.row_of(instance.vm)
     target = troubles.postponed(s, instance, row, _by_placement(s, name, instance, row, given), now)
     in_panic = s.replica.ledger.panic is not None and target is not Target.SUSPEND and not given.worthless
-    if in_panic or unlisted.spared(s, name, now):
+    if in_panic or unlisted.is_exempt(s, name, now):
         return
     target = _by_departure(s, name, instance, row, given, target)
-    if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NOBODY):
+    if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
         s.instances.waiting.add(name)
     operation = instance.next(target, row.generation if row is not None else 0, now)
     # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.

@@ -24,7 +24,7 @@ def unknown(s: VmsScope, name: VmName) -> bool:
     return s.replica.blank and not s.instances.taken_in and unlabelled and name not in s.replica.ledger.placements
 
 
-def spared(s: VmsScope, name: VmName, now: Instant) -> bool:
+def is_exempt(s: VmsScope, name: VmName, now: Instant) -> bool:
     """Return True if the VM may keep running although this node has no lease yet."""
     return not over(s, now) and unknown(s, name)
 

@@ -16,9 +16,9 @@ def feed(s: VmsScope, now: Instant) -> None:
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
-    leased = admission.may_run_vms(s, now) and (not s.instances.held or spared(s, now))
+    leased = admission.may_run_vms(s, now) and (not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
-    if until is None and not suspended(s) and not spared(s, now):
+    if until is None and not suspended(s) and not all_exempt(s, now):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
         if now >= s.watchdog.starving + s.config.timing.grace_ms:
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)
@@ -43,10 +43,12 @@ def suspended(s: VmsScope) -> bool:
     return s.instances.quiet if s.config.vms.hypervisor else not s.replica.ledger.at.get(s.me)
 
 
-def spared(s: VmsScope, now: Instant) -> bool:
+def all_exempt(s: VmsScope, now: Instant) -> bool:
     """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
     instances = s.instances
-    return instances.known and all(instance.quiet or unlisted.spared(s, name, now) for name, instance in instances.vms.items())
+    return instances.known and all(
+        instance.quiet or unlisted.is_exempt(s, name, now) for name, instance in instances.vms.items()
+    )
 
 
 def armed(s: VmsScope, timeout_ms: int) -> None:

@@ -19,7 +19,7 @@ Ip = IPv4Address | IPv6Address
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_IPV6 = 0x86DD
 EVERYBODY = b"\xff" * 6
-NOBODY = b"\0" * 6
+NO_MAC = b"\0" * 6
 ARP_REQUEST = 1
 ICMPV6, SOLICITATION, ADVERTISEMENT = 58, 135, 136
 OVERRIDE = 1 << 29
@@ -56,7 +56,7 @@ def speaker(frame: bytes) -> bytes:
 
 def _arp(mac: bytes, sender: bytes, target: bytes) -> bytes:
     head = struct.pack("!6s6sHHHBBH", EVERYBODY, mac, ETHERTYPE_ARP, 1, 0x0800, 6, 4, ARP_REQUEST)
-    return head + mac + sender + NOBODY + target
+    return head + mac + sender + NO_MAC + target
 
 
 def _icmp(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes) -> bytes:

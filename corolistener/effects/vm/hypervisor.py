@@ -32,8 +32,8 @@ from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import leftovers, operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
 from corolistener.effects.vm.files import EVERY_S, DefinitionFiles
-from corolistener.effects.vm.inflight import Flights, VmAction, name_of
-from corolistener.effects.vm.inspection import Rules, Sight, find_pools, look, read, survey
+from corolistener.effects.vm.inflight import CallsInFlight, VmAction, name_of
+from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.sights import listing, same_instance
@@ -82,7 +82,7 @@ class Hypervisor:
         self._settings, self._me, self._observe, self._told, self._definition = settings, me, observe, told, definition
         self._keep_text = keep
         self._room = Room(settings, me)
-        self._flights = Flights(self._landed)
+        self._flights = CallsInFlight(self._landed)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
         self._life = 0
@@ -92,7 +92,7 @@ class Hypervisor:
         self._ends = Ends(lambda: asyncio.get_running_loop().time())
         self._files = DefinitionFiles()
         self._pools: dict[str, str] = {}
-        self._sights: dict[VmName, Sight] = {}
+        self._sights: dict[VmName, Inspection] = {}
         self._defined: dict[VmName, str] = {}
         self._named: dict[VmName, tuple[str, int]] = {}
         self._managed: Mapping[str, VmName] = {}
@@ -176,7 +176,7 @@ class Hypervisor:
         while True:
             await self._measure(lines)
             await self._watch_files(lines)
-            for name in [name for name, sight in self._sights.items() if sight.id >= 0]:
+            for name in [name for name, inspected in self._sights.items() if inspected.id >= 0]:
                 self._look_at(name)
 
     async def _watch_files(self, lines: Lines) -> None:
@@ -280,18 +280,18 @@ class Hypervisor:
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
             turns = dict(self._turns)
             for name in changed:
-                sight = await within(LOOK_S, partial(look, lines, self._rules, name))
-                sights.pop(name, None) if sight is None else sights.update({name: sight})
+                inspected = await within(LOOK_S, partial(look, lines, self._rules, name))
+                sights.pop(name, None) if inspected is None else sights.update({name: inspected})
         await self._define_again(lines, sights)
         lost = await self._end_lost(processes, sights)
-        for name, sight in sights.items():
-            self._notice(name, sight, self._sights.get(name))
+        for name, inspected in sights.items():
+            self._notice(name, inspected, self._sights.get(name))
         before, self._sights = self._sights, sights
-        instances = [sight.observed for _, sight in sorted(sights.items()) if sight.observed is not None]
+        instances = [inspected.observed for _, inspected in sorted(sights.items()) if inspected.observed is not None]
         for observed in instances:
             self._define(sights[observed.vm.name])
         self._listed = True
-        self._named = {name: (sight.uuid, sight.saved) for name, sight in sights.items() if sight.text}
+        self._named = {name: (inspected.uuid, inspected.saved) for name, inspected in sights.items() if inspected.text}
         self._observe(listing((self._careful(each) for each in instances), self._named))
         self._ended_unheard(before)
         for name in lost:
@@ -299,38 +299,38 @@ class Hypervisor:
         for name in sorted(self._stale):
             self._look_at(name)
 
-    async def _define_again(self, lines: Lines, sights: dict[VmName, Sight]) -> None:
+    async def _define_again(self, lines: Lines, sights: dict[VmName, Inspection]) -> None:
         """Restore the definitions of running VMs, if libvirt has lost them while we were disconnected."""
-        for name, sight in list(sights.items()):
+        for name, inspected in list(sights.items()):
             was = self._sights.get(name)
-            runs = sight.observed is not None and sight.observed.state is VmState.RUNNING
-            if not runs or sight.text or sight.why or was is None or was.uuid != sight.uuid or not was.text:
+            runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
+            if not runs or inspected.text or inspected.why or was is None or was.uuid != inspected.uuid or not was.text:
                 continue
             await within(LOOK_S, partial(operations.define, lines, was.text))
             if (anew := await within(LOOK_S, partial(look, lines, self._rules, name))) is not None:
                 sights[name] = anew
             self._told("vm-definition-restored", {"vm": name})
 
-    async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Sight]) -> list[VmName]:
+    async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Inspection]) -> list[VmName]:
         """Terminate the orphaned QEMU processes of managed VMs, which libvirt no longer tracks. Returns the VM names."""
-        known = {sight.uuid: (name, sight) for name, sight in {**self._sights, **sights}.items()}
-        self._orphans = processes.keys() - {sight.uuid for sight in sights.values() if sight.id >= 0}
+        known = {inspected.uuid: (name, inspected) for name, inspected in {**self._sights, **sights}.items()}
+        self._orphans = processes.keys() - {inspected.uuid for inspected in sights.values() if inspected.id >= 0}
         ended = []
         for uuid, pid in processes.items():
-            name, sight = known.get(uuid, (self._managed.get(uuid, VmName("")), None))
-            ours = bool(name) if sight is None else not sight.why
+            name, inspected = known.get(uuid, (self._managed.get(uuid, VmName("")), None))
+            ours = bool(name) if inspected is None else not inspected.why
             if ours and uuid in self._orphans and await detached(partial(leftovers.end, pid, uuid)):
                 self._told("vm-process-ended", {"vm": name, "pid": pid})
                 ended.append(name)
         return ended
 
-    def _ended_unheard(self, before: Mapping[VmName, Sight]) -> None:
+    def _ended_unheard(self, before: Mapping[VmName, Inspection]) -> None:
         """Report why instances ended while the connection was lost, if libvirt still has the shut-off reason."""
         for name, was in sorted(before.items()):
-            sight = self._sights.get(name)
-            if was.observed is None or sight is None or sight.id >= 0:
+            inspected = self._sights.get(name)
+            if was.observed is None or inspected is None or inspected.id >= 0:
                 continue
-            if (by_user := self._ends.remembered(name, sight.off)) is not None:
+            if (by_user := self._ends.remembered(name, inspected.off)) is not None:
                 self._observe(InstanceChanged(name, None, by_user))
 
     def _look_at(self, name: VmName) -> None:
@@ -346,9 +346,9 @@ class Hypervisor:
                 async with self._looks:
                     self._stale.discard(name)
                     turn = self._turns[name]
-                    sight = await within(LOOK_S, partial(look, lines, self._rules, name))
+                    inspected = await within(LOOK_S, partial(look, lines, self._rules, name))
                 if life == self._life and turn == self._turns[name]:
-                    self._tell(name, sight)
+                    self._tell(name, inspected)
                 else:
                     self._stale.add(name)
         except (Fault, TimeoutError) as error:
@@ -360,23 +360,23 @@ class Hypervisor:
             if name in self._stale:
                 self._look_at(name)
 
-    def _tell(self, name: VmName, sight: Sight | None) -> None:
+    def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
         # If this read still shows the same instance, the read may be older than a recorded stop event. Keep that event for the
         # next read.
-        by_user = None if same_instance(sight, was) else self._ends.take(name)
-        self._notice(name, sight, was)
-        if sight is None:
+        by_user = None if same_instance(inspected, was) else self._ends.take(name)
+        self._notice(name, inspected, was)
+        if inspected is None:
             self._sights.pop(name, None)
         else:
-            self._sights[name] = sight
-        self._name(name, *((sight.uuid, sight.saved) if sight is not None and sight.text else ("", 0)))
+            self._sights[name] = inspected
+        self._name(name, *((inspected.uuid, inspected.saved) if inspected is not None and inspected.text else ("", 0)))
         had = was.observed if was is not None else None
-        if sight is not None and sight.observed is not None:
-            if by_user is not None and had is not None and was is not None and was.id != sight.id:
+        if inspected is not None and inspected.observed is not None:
+            if by_user is not None and had is not None and was is not None and was.id != inspected.id:
                 self._observe(InstanceChanged(name, None, by_user))
-            self._define(sight)
-            self._observe(InstanceChanged(name, self._careful(sight.observed)))
+            self._define(inspected)
+            self._observe(InstanceChanged(name, self._careful(inspected.observed)))
         elif had is not None or by_user is not None or self._turns[name]:
             # libvirt can list a VM as stopped before the stop event arrives. Until then, the cause is unknown (None).
             self._observe(InstanceChanged(name, None, by_user))
@@ -406,24 +406,24 @@ class Hypervisor:
             self._named.update({name: (uuid, saved)}) if uuid else self._named.pop(name)
             self._observe(DefinitionSeen(name, uuid, saved))
 
-    def _define(self, sight: Sight) -> None:
+    def _define(self, inspected: Inspection) -> None:
         """Report a new definition to the core. This must precede the report of the instance that refers to it."""
-        definition = sight.observed.vm.definition if sight.observed is not None else ""
-        if definition and sight.text and self._defined.get(sight.name) != definition:
-            self._defined[sight.name] = definition
-            self._observe(Defined(sight.name, definition, sight.text))
+        definition = inspected.observed.vm.definition if inspected.observed is not None else ""
+        if definition and inspected.text and self._defined.get(inspected.name) != definition:
+            self._defined[inspected.name] = definition
+            self._observe(Defined(inspected.name, definition, inspected.text))
 
-    def _notice(self, name: VmName, sight: Sight | None, was: Sight | None) -> None:
+    def _notice(self, name: VmName, inspected: Inspection | None, was: Inspection | None) -> None:
         """Log each new problem of a VM once, and turn off the autostart of a managed VM."""
-        if sight is None:
+        if inspected is None:
             return
-        if sight.why and (was is None or was.why != sight.why):
-            self._told("vm-not-ours", {"vm": name, "why": sight.why})
-        if (own := sight.own) and (was is None or was.own != own):
+        if inspected.why and (was is None or was.why != inspected.why):
+            self._told("vm-not-ours", {"vm": name, "why": inspected.why})
+        if (own := inspected.own) and (was is None or was.own != own):
             self._told("vm-bound", {"vm": name, "why": own})
-        if sight.mistakes and (was is None or was.mistakes != sight.mistakes):
-            self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(sight.mistakes)})
-        if sight.autostart and not sight.why and (lines := self._lines) is not None:
+        if inspected.mistakes and (was is None or was.mistakes != inspected.mistakes):
+            self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(inspected.mistakes)})
+        if inspected.autostart and not inspected.why and (lines := self._lines) is not None:
             self._told("vm-autostart-off", {"vm": name})
             self._spawn(self._stop_autostart(lines, name))
 
@@ -433,7 +433,7 @@ class Hypervisor:
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
         """Return (name, reason) for each VM in libvirt that the cluster does not manage."""
-        return tuple((name, sight.why) for name, sight in sorted(self._sights.items()) if sight.why)
+        return tuple((name, inspected.why) for name, inspected in sorted(self._sights.items()) if inspected.why)
 
     def migrations(self) -> dict[VmName, tuple[int, int]]:
         """The VMs that are migrating away, with the bytes transferred and the bytes left (0, 0: not known yet)."""

@@ -43,7 +43,7 @@ class Flight:
     task: "asyncio.Task[Outcome]"
 
 
-class Flights:
+class CallsInFlight:
     """All calls in flight. `landed` is called for every call that has returned, before its caller continues."""
 
     def __init__(self, landed: Callable[[VmName], None]) -> None:

@@ -48,7 +48,7 @@ class Rules:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class Inspection:
     """The state of one VM, as read from libvirt.
 
     - `id`: libvirt's id of the instance. It changes with every start.
@@ -83,7 +83,7 @@ def find(connection: Connection, name: VmName) -> Domain | None:
         raise
 
 
-def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
+def look(lines: Lines, rules: Rules, name: VmName) -> Inspection | None:
     """Return the current state of one VM, or None if libvirt has no VM with this name."""
     with lines.line() as connection:
         for _ in range(LOOKS_MOST):
@@ -91,26 +91,26 @@ def look(lines: Lines, rules: Rules, name: VmName) -> Sight | None:
             if domain is None:
                 return None
             try:
-                sight = read(domain, rules, name)
+                inspected = read(domain, rules, name)
             except libvirt.libvirtError as error:
                 if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
                     continue  # the domain disappeared during the read
                 raise
             after = find(connection, name)
-            if after is not None and (max(after.ID(), -1), after.UUIDString()) == (sight.id, sight.uuid):
-                return sight
+            if after is not None and (max(after.ID(), -1), after.UUIDString()) == (inspected.id, inspected.uuid):
+                return inspected
         raise Fault(f"{name} kept changing while its state was being read")
 
 
-def survey(lines: Lines, rules: Rules) -> dict[VmName, Sight]:
+def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
     """The current state of every VM in libvirt."""
     with lines.line() as connection:
         names = sorted(VmName(domain.name()) for domain in connection.listAllDomains())
     found = ((name, look(lines, rules, name)) for name in names)
-    return {name: sight for name, sight in found if sight is not None}
+    return {name: inspected for name, inspected in found if inspected is not None}
 
 
-def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
+def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
     number, active = max(domain.ID(), -1), domain.isActive()
     now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
@@ -133,7 +133,7 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Sight:
     autostart = False
     with contextlib.suppress(libvirt.libvirtError):  # a VM that is not defined here has no autostart
         autostart = bool(domain.autostart())
-    return Sight(
+    return Inspection(
         name=name,
         uuid=written.uuid,
         id=number if active else -1,

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from corolistener.core.protocol.events import Listed, ObservedInstance
-from corolistener.effects.vm.inspection import Sight
+from corolistener.effects.vm.inspection import Inspection
 from corolistener.ids import VmName
 
 
@@ -17,6 +17,6 @@ def listing(instances: Iterable[ObservedInstance], definitions: Mapping[VmName, 
     )
 
 
-def same_instance(sight: Sight | None, was: Sight | None) -> bool:
-    """Whether `sight` shows an instance, and the previous read `was`, if there is one, shows the same instance."""
-    return sight is not None and sight.observed is not None and (was is None or was.id == sight.id)
+def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
+    """Whether `inspected` shows an instance, and the previous read `was`, if there is one, shows the same instance."""
+    return inspected is not None and inspected.observed is not None and (was is None or was.id == inspected.id)

@@ -7,15 +7,15 @@ from collections.abc import Iterable
 from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.core.protocol.requests import (
-    FenceOrder,
-    ForgetOrder,
-    MaintenanceOrder,
-    MoveOrder,
-    Order,
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    OperatorRequest,
     Policy,
-    PolicyOrder,
-    StartOrder,
-    StopOrder,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
 )
 from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX, VERSION_MAX
 from corolistener.errors import RequestRefused
@@ -32,29 +32,29 @@ REASON_MOST = 500
 """Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""
 
 
-def orders(verb: str) -> bool:
+def is_request(verb: str) -> bool:
     """Return whether `verb` is a command for a VM or a node, as defined in core/protocol/requests."""
     return verb in ("vm-start", "vm-stop", "vm-move", "vm-set", "vm-forget", "maintenance", "fence")
 
 
-def order_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> Order:
+def request_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> OperatorRequest:
     """Return the operator request in a frame. Raises RequestRefused `bad-request` or `unknown-node` with the reason."""
     match verb:
         case "vm-start":
-            return StartOrder(name_in(args), node_in(args, "node", optional=True))
+            return StartRequest(name_in(args), node_in(args, "node", optional=True))
         case "vm-forget":
-            return ForgetOrder(name_in(args))
+            return ForgetRequest(name_in(args))
         case "vm-stop":
-            return StopOrder(name_in(args), yes_in(args, "force", False))
+            return StopRequest(name_in(args), yes_in(args, "force", False))
         case "vm-move":
-            return MoveOrder(name_in(args), node_in(args, "to", optional=True), yes_in(args, "live", True))
+            return MoveRequest(name_in(args), node_in(args, "to", optional=True), yes_in(args, "live", True))
         case "vm-set":
-            return PolicyOrder(name_in(args), policy_in(args, nodelist))
+            return PolicyRequest(name_in(args), policy_in(args, nodelist))
         case "maintenance":
             on = yes_in(args, "on")
-            return MaintenanceOrder(node_in(args, "node"), on, on and yes_in(args, "drain", False))
+            return MaintenanceRequest(node_in(args, "node"), on, on and yes_in(args, "drain", False))
         case "fence":
-            return FenceOrder(node_in(args, "node"))
+            return FenceRequest(node_in(args, "node"))
         case _:
             pass
     raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")

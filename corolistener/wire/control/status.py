@@ -108,7 +108,7 @@ def _ledger_frame(ledger: LedgerStatus) -> Frame:
         "version": str(ledger.version),
         "stored": str(ledger.stored),
         "open": ledger.open,
-        "stable": ledger.committed,
+        "committed": ledger.committed,
         "placements": ledger.placements,
         "doubt": ledger.doubt or None,
         "waits": ledger.waits or None,

@@ -94,12 +94,12 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
         "troubles": [
             {"node": node, "why": each.why, "given_up": each.given_up == row.generation} for node, each in status.troubles
         ],
-        "copies": [
+        "instances": [
             {
                 "node": node,
                 "state": each.state.value if each.state is not None else IN_DOUBT,
                 "generation": each.generation,
-                "stray": each.rogue,
+                "rogue": each.rogue,
                 "stuck": each.stuck,
             }
             for node, each in status.instances

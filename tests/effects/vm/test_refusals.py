@@ -51,7 +51,9 @@ def test_a_start_that_no_retry_can_help_is_refused_for_good(qemu: Qemu, old: str
         async with opened(qemu):
             vm = changed(qemu, "alien", old, new)
             if "kvm" in new:
-                text = qemu.shelf[vm.name, vm.definition].decode().replace("<features>", CPU.format(RARE_FEATURE) + "<features>")
+                text = (
+                    qemu.shelf[vm.name, vm.definition].decode().replace("<features>", CPU.format(RARE_FEATURE) + "<features>")
+                )
                 qemu.shelf[vm.name, vm.definition] = text.encode()
             outcome = await qemu.start(vm)
             assert outcome.result is Result.REFUSED, outcome

@@ -13,19 +13,19 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import EditVm, Multicast
-from corolistener.core.protocol.events import OrderAsked, Outcome, Result
+from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Granted, Ordered, Refused
+from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.open_requests import unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
-    FenceOrder,
-    ForgetOrder,
-    MaintenanceOrder,
-    MoveOrder,
-    PolicyOrder,
-    StartOrder,
-    StopOrder,
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
 )
 from corolistener.core.recovery import migration
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -41,12 +41,14 @@ class Refusal(Exception):
         super().__init__(why)
 
 
-def asked(s: OperatorsScope, event: OrderAsked, now: Instant) -> None:
+def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     """Send an operator request from this node to all members. Refuse it without a quorum or a master."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    s.requests.asked.send(Ordered(event.request, event.order, event.by), Instant(now + s.config.timing.request_ms), s.out)
+    s.requests.asked.send(
+        RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
+    )
 
 
 def answered(s: OperatorsScope, message: Granted | Refused) -> None:
@@ -65,11 +67,11 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
 # -- delivered requests
 
 
-def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant) -> None:
+def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> None:
     """Handle a delivered request. The VM's node stops, resumes or edits the VM; the master queues all other requests."""
-    order = message.order
-    if isinstance(order, StopOrder | PolicyOrder) or (isinstance(order, StartOrder) and _sleeps(s, order)):
-        row = s.replica.ledger.placements.get(order.name)
+    request = message.body
+    if isinstance(request, StopRequest | PolicyRequest) or (isinstance(request, StartRequest) and _sleeps(s, request)):
+        row = s.replica.ledger.placements.get(request.name)
         if row is not None and row.node in s.group.present and s.replica.ledger.panic is None and not row.to:
             if row.node == s.me:
                 _here(s, sender, message, row, now)
@@ -83,36 +85,36 @@ def delivered(s: OperatorsScope, sender: NodeId, message: Ordered, now: Instant)
         s.requests.queue.append((sender, message))
 
 
-def _sleeps(s: OperatorsScope, order: StartOrder) -> bool:
+def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
     """Return whether the start request is for a VM that its user has suspended.
 
     The VM's node handles such a request by resuming the VM. All members get the same result, because they use that node's
     report.
     """
-    row = s.replica.ledger.placements.get(order.name)
-    if row is None or not row.on or row.frozen or order.node not in (NodeId(0), row.node):
+    row = s.replica.ledger.placements.get(request.name)
+    if row is None or not row.on or row.frozen or request.node not in (NodeId(0), row.node):
         return False
-    instance = member_reports.report_of(s, order.name, row.node)
+    instance = member_reports.report_of(s, request.name, row.node)
     return instance is not None and instance.pause == Pause.USER.value
 
 
-def _here(s: OperatorsScope, sender: NodeId, message: Ordered, row: Placed, now: Instant) -> None:
+def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Placed, now: Instant) -> None:
     """Carry out a request about a VM that is placed on this node."""
-    match message.order:
-        case StopOrder(force=force):
+    match message.body:
+        case StopRequest(force=force):
             s.instances.stop(row, force, now)
             s.out.do(Multicast(Granted(sender, message.request, s.me)))
-        case StartOrder():
+        case StartRequest():
             s.instances.wake(row)
             s.out.do(Multicast(Granted(sender, message.request, s.me)))
-        case PolicyOrder(name, policy):
+        case PolicyRequest(name, policy):
             ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
-        case MoveOrder() | ForgetOrder() | MaintenanceOrder() | FenceOrder():
-            raise AssertionError(f"only the master handles {message.order}")
+        case MoveRequest() | ForgetRequest() | MaintenanceRequest() | FenceRequest():
+            raise AssertionError(f"only the master handles {message.body}")
         case _:
-            assert_never(message.order)
+            assert_never(message.body)
 
 
 def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -146,46 +148,46 @@ def next_rows(s: OperatorsScope) -> Rows:
     return EMPTY
 
 
-def _decided(s: OperatorsScope, sender: NodeId, message: Ordered) -> tuple[Rows, NodeId]:
+def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tuple[Rows, NodeId]:
     """Return the ledger change that executes a request, and the affected node. Raises Refusal if the request is rejected."""
-    order = message.order
-    if isinstance(order, MaintenanceOrder):
-        return _maintained(s, order, message.by), order.node
+    request = message.body
+    if isinstance(request, MaintenanceRequest):
+        return _maintained(s, request, message.by), request.node
     if s.replica.ledger.panic is not None:
         raise Refusal("panic", "nothing is decided about vms until `corolistener recover`")
-    if isinstance(order, FenceOrder):
-        return _fenced(s, order.node), order.node
-    row = _changeable(s, order)
-    match order:
-        case StartOrder(node=node):
+    if isinstance(request, FenceRequest):
+        return _fenced(s, request.node), request.node
+    row = _changeable(s, request)
+    match request:
+        case StartRequest(node=node):
             row = _started(s, row, node)
-        case MoveOrder(to=to, live=live):
+        case MoveRequest(to=to, live=live):
             row = _moved(s, row, to, live)
-        case StopOrder():
+        case StopRequest():
             row = replace(row, on=False)
-        case ForgetOrder():
+        case ForgetRequest():
             return _forgotten(s, row, message.by), row.node
-        case PolicyOrder():
-            raise Refusal("node-lost", f"{order.name} is on node {row.node}, which is not here")
-    s.planning.retry_now(order.name)  # only after the checks: a refused request must not end the VM's back-off
+        case PolicyRequest():
+            raise Refusal("node-lost", f"{request.name} is on node {row.node}, which is not here")
+    s.planning.retry_now(request.name)  # only after the checks: a refused request must not end the VM's back-off
     return Rows(placed=(row,)), row.to or row.node
 
 
-def _changeable(s: OperatorsScope, order: StartOrder | StopOrder | MoveOrder | PolicyOrder | ForgetOrder) -> Placed:
+def _changeable(s: OperatorsScope, request: StartRequest | StopRequest | MoveRequest | PolicyRequest | ForgetRequest) -> Placed:
     """Return the row of the requested VM. Raises Refusal if the VM is unknown, or if the request must not change it now."""
-    row = s.replica.ledger.placements.get(order.name)
+    row = s.replica.ledger.placements.get(request.name)
     if row is None:
-        raise _unknown(s, order.name)
+        raise _unknown(s, request.name)
     if (
         row.frozen
-        and not isinstance(order, ForgetOrder)
-        and not (isinstance(order, StartOrder) and not presence.here(s, row.node))
+        and not isinstance(request, ForgetRequest)
+        and not (isinstance(request, StartRequest) and not presence.here(s, row.node))
     ):
-        raise Refusal("frozen", f"{order.name} is frozen: it {row.frozen}")
+        raise Refusal("frozen", f"{request.name} is frozen: it {row.frozen}")
     if row.to:
-        raise Refusal("moves", f"{order.name} is on its way from node {row.node} to node {row.to}")
+        raise Refusal("moves", f"{request.name} is on its way from node {row.node} to node {row.to}")
     if row.node not in s.group.present and presence.here(s, row.node):
-        why = f"{order.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
+        why = f"{request.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
         raise Refusal("busy", f"{why}; ask again in a moment")
     return row
 
@@ -278,24 +280,24 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
     return migration.move(s, row, choices.chosen(s.out, planned.placements[0], "ordered"), live)
 
 
-def _maintained(s: OperatorsScope, order: MaintenanceOrder, by: str) -> Rows:
-    node, peer = order.node, s.group.peers.get(order.node)
+def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
+    node, peer = request.node, s.group.peers.get(request.node)
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
-    if order.leaving and peer is None:
+    if request.leaving and peer is None:
         return EMPTY  # the node has already left. If its daemon is only restarting, maintenance that is set now would never end
-    if not order.on:
+    if not request.on:
         if node not in s.replica.ledger.maintenance:
             raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")
         s.out.note(NoteCode.READMITTED, node=node, by=by)
         return Rows(recalled=(node,))
-    if order.leaving and node in s.replica.ledger.maintenance and not s.replica.ledger.maintenance[node].incarnation:
-        return Rows(maintenance=(replace(s.replica.ledger.maintenance[node], drained=True),)) if order.drain else EMPTY
-    incarnation = peer.incarnation if order.leaving and peer is not None else ""
+    if request.leaving and node in s.replica.ledger.maintenance and not s.replica.ledger.maintenance[node].incarnation:
+        return Rows(maintenance=(replace(s.replica.ledger.maintenance[node], drained=True),)) if request.drain else EMPTY
+    incarnation = peer.incarnation if request.leaving and peer is not None else ""
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name)
-    s.out.note(NoteCode.MAINTENANCE, node=node, drained=order.drain, by=by)
-    return Rows(maintenance=(Maintenance(node, order.drain, by, incarnation),))
+    s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
+    return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation),))
 
 
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
@@ -322,7 +324,7 @@ def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
     A node that is still leaving sends its request again.
     """
     s.requests.queue = [
-        each for each in s.requests.queue if not (isinstance(each[1].order, MaintenanceOrder) and each[1].order.leaving)
+        each for each in s.requests.queue if not (isinstance(each[1].body, MaintenanceRequest) and each[1].body.leaving)
     ]
 
 

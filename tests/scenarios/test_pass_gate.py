@@ -30,8 +30,13 @@ class Again:
         for daemon in world.daemons.values():
             core = daemon.pump.core
             if core.state.replica.unshelved:
-                continue  # rows arrived during a write: the end of the write causes a pass (passes.changes_nothing)
-            if self.looked.get(core) != core.turns and core.state.pace.silent and not core.state.out.hello and daemon.alive:
+                continue  # rows arrived during a write: the end of the write causes a pass (pass_gate.changes_nothing)
+            if (
+                self.looked.get(core) != core.turns
+                and core.state.pace.last_pass_was_idle
+                and not core.state.out.hello
+                and daemon.alive
+            ):
                 self.looked[core] = core.turns
                 self.silent += 1
                 if self.silent % EVERY == 0:
@@ -41,7 +46,7 @@ class Again:
     def made_again(self, core: Core) -> None:
         again = Core(core.state.config)
         again.state = copy.deepcopy(core.state)
-        again.state.pace.silent = False
+        again.state.pace.last_pass_was_idle = False
         done = again.step(TimePassed(), core.state.pace.last_step)
         assert again.turns == 1
         assert [each for each in done if not _pulse(each)] == []

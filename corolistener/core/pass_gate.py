@@ -24,13 +24,24 @@ from corolistener.core.protocol.messages import (
     DefinitionRequest,
     Granted,
     Heartbeat,
-    Ordered,
+    RequestForwarded,
     Term,
 )
 from corolistener.core.state import State
 from corolistener.ids import Instant
 
-UNELECTING = (Heartbeat, Inventory, Definition, DefinitionRequest, Append, Term, Ordered, Granted, ConfigRequest, ConfigContent)
+UNELECTING = (
+    Heartbeat,
+    Inventory,
+    Definition,
+    DefinitionRequest,
+    Append,
+    Term,
+    RequestForwarded,
+    Granted,
+    ConfigRequest,
+    ConfigContent,
+)
 """Messages that do not affect an election: they do not change members, their files, or whether they can be master."""
 
 
@@ -86,15 +97,15 @@ def looked_at(s: State) -> tuple[int, ...]:
 
     The inputs are the committed ledger index, as far as it affects this node, and the change counters of this node's VMs.
     """
-    upto, claims = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
+    upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     mattering = (
-        upto if s.role.acting or claims or s.requests.uncommitted or _awaits_start_order(s) else min(upto, s.instances.upto)
+        upto if s.role.acting or holders or s.requests.uncommitted or _awaits_start_order(s) else min(upto, s.instances.upto)
     )
     return mattering, s.instances.turn, s.replica.concerned
 
 
 def at_rest(s: State, now: Instant) -> bool:
     """Return whether a full pass can be skipped: this node has a lease, nothing is due, and the last pass left no work."""
-    if not s.pace.silent or s.out.hello or s.pace.due is None or now >= s.pace.due or s.lease.ends is None:
+    if not s.pace.last_pass_was_idle or s.out.hello or s.pace.due is None or now >= s.pace.due or s.lease.ends is None:
         return False
     return s.quorate and not s.group.open and s.role.farewell_at is None
