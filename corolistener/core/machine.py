@@ -11,7 +11,7 @@ from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, mastership, service_limits
-from corolistener.core.membership import admission, carriage, connectivity, recount, view_changes
+from corolistener.core.membership import admission, belonging, carriage, connectivity, recount, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, vm_requests
@@ -199,14 +199,16 @@ class Core(Questions):
             case Probed():
                 ability.probed(s, event, now)
             case CorosyncConfigVersion():
-                s.local_file.loaded(event.version)
                 s.recount.started(event)
+                s.local_file.loaded(0 if belonging.foreign(s) else event.version)  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms):
                 watchdog.armed(s, timeout_ms)
             case Linked(nodes):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
                 connectivity.surveyed(s, event)
+            case _:
+                assert_never(event)
 
     def _configured(self, config: Config) -> None:
         s, announced = self.state, admission.announced(self.state)

@@ -348,6 +348,12 @@ CATALOGUE: dict[str, Entry] = {
         "If the node is off, run `corolistener fence --confirm NODE`. Otherwise, switch it off or bring it back online.",
         fields=("node", "vms", "minutes"),
     ),
+    "proof-refuted": Entry(
+        WARNING,
+        "A fence agent or an operator reported a node as off, but the node is back and has not rebooted.",
+        "Its VMs may have run on two nodes: check their disks. After proof=agent, check which machine the agent controls.",
+        fields=("node", "proof", "by"),
+    ),
     "proven": Entry(INFO, "The cluster has proof that nothing is running on a lost node.", fields=("node", "proof", "by")),
     "quorum-gained": Entry(INFO, "The nodes in the ring have quorum.", fields=("ring",)),
     "quorum-lost": Entry(

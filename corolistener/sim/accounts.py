@@ -9,7 +9,7 @@ from functools import lru_cache
 from statistics import mode
 from typing import TYPE_CHECKING, NamedTuple
 
-from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.model.rows import Ledger, Placed, Proven
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId
 from corolistener.sim.conffile import cluster_of
@@ -128,6 +128,12 @@ def _in_most(nodes: tuple[NodeId, ...], device: bool, every: Voters, own: Voters
     # While one node or one vote is being added or removed, the old and the new file are valid: their majorities overlap.
     lists = (every, _valid(every, own)) if len(every.nodes ^ own.nodes) <= 1 else (every,)
     return any(most(nodes, device, each._replace(nodes=each.nodes | known)) for each in lists)
+
+
+def proof(ledger: Ledger, node: NodeId) -> Proven | None:
+    """Return the ledger's proof that a node runs nothing, unless the node has announced a different boot."""
+    found = ledger.proofs.get(node)
+    return None if found is None or (node in ledger.known and ledger.known[node].boot != found.boot) else found
 
 
 def taker(vm_world: "VmWorld", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:

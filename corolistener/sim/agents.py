@@ -1,7 +1,7 @@
 """Virtual fence agents: programs that switch a machine off over a management network, which partitions do not affect.
 
-An agent never reports a false success: if it returns DONE, the machine is off. An agent can fail, hang, or time out after it
-has switched the machine off.
+An agent can fail, hang, or time out after it has switched the machine off. If it returns DONE, the machine is off. The only
+exception is the fault `node-misjudged` (sim/error_faults).
 """
 
 from collections.abc import Callable
@@ -14,6 +14,8 @@ from corolistener.sim.heap import Chance, Heap
 
 AGENT_MS = (1500, 200, 9000)
 TIMES_OUT_MS = 20_000
+LATE_MS = 4000
+"""The time from a premature report of success until the machine is really off."""
 
 
 class Manner(Enum):
@@ -33,6 +35,7 @@ class Agent:
         self.node, self.heap, self.chance, self.switch_off = node, heap, chance, switch_off
         self.manner = Manner.WORKS
         self.latency_ms: int | None = None
+        self.reports_early: Callable[[], bool] = lambda: False
 
     def start(self, alive: Callable[[], bool], finish: Finish) -> Cancel:
         """Run the fence agent once, and return a function that cancels the run.
@@ -50,6 +53,9 @@ class Agent:
             match manner:
                 case Manner.FAILS:
                     finish(Outcome(Result.FAILED, "exit 1: connection refused"))
+                case Manner.WORKS if self.reports_early():
+                    self.heap.after(LATE_MS, self.switch_off)
+                    finish(Outcome(Result.DONE))
                 case Manner.WORKS:
                     self.switch_off()
                     finish(Outcome(Result.DONE))

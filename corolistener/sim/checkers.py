@@ -254,13 +254,15 @@ def _member_unsettled(states: dict[NodeId, State]) -> str | None:
 
 
 def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
-    """Return which recovery step is still missing for the `absent` nodes, or None if the recovery is complete.
+    """Return what is still missing at the end of a run: a reminder about a waiting VM, or a recovery step. Otherwise None.
 
     `absent` lists the nodes that operators have confirmed as permanently off.
     """
     states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
-    if world.vm_world is None or not absent:
+    if world.vm_world is None:
         return None
+    if (why := vm_settled.unmentioned(world, world.vm_world)) is not None or not absent:
+        return why
     missing = [node for node in world.machines if node not in absent and (node not in states or not states[node].quorate)]
     return f"node {missing[0]} is not with the others" if missing else vm_settled.undone(world.vm_world, states, absent)
 

@@ -15,7 +15,7 @@ class Interval:
     - `since`: the start of the period, in simulated ms.
     - `to`: the end of the period (exclusive), or None if the VM is still running.
     - `by_hand`: True if a user started the instance.
-    - `rogue`: True if the VM belonged on another node.
+    - `rogue`: True if the VM belonged on another node, or if this node was wrongly declared off.
     """
 
     vm: VmName
@@ -66,6 +66,11 @@ class Executions:
             self.now[each.vm][each.node] = replace(each, rogue=True)
             return True
         return False
+
+    def misjudge(self, node: NodeId) -> None:
+        """Mark the node's current intervals as rogue, because the node was wrongly declared off."""
+        for each in self.on(node):
+            self.now[each.vm][node] = replace(each, rogue=True)
 
     def on(self, node: NodeId) -> list[Interval]:
         """Return the current intervals of the VMs that are running on this node, sorted by VM name."""

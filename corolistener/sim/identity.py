@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.sim.instances import uuid_of
 
@@ -20,13 +21,16 @@ def barred(hypervisor: "Hypervisor", vm: Vm) -> str:
     return ""
 
 
-def put_right(hypervisor: "Hypervisor") -> set[str]:
-    """Clear all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs."""
+def put_right(hypervisor: "Hypervisor", ledger: Ledger) -> set[str]:
+    """Clear all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs.
+
+    A twin stays if it has replaced the first VM in the `ledger`.
+    """
     ended = set()
     hypervisor.hidden.clear()
     for instance in list(hypervisor.instances.values()):
         instance.let_go = False
-        if instance.vm.uuid != uuid_of(instance.vm.name.removesuffix("-renamed")):
+        if instance.vm.uuid != uuid_of(instance.vm.name.removesuffix("-renamed")) and ledger.row_of(instance.vm) is None:
             ended.add(instance.vm.uuid)
             hypervisor.end_by_hand(instance.vm.name)
             hypervisor.define(instance.vm.name, "")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from corolistener.core.model.rows import Ledger, Rows
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.instances import UUID, Instance, image_of
+from corolistener.sim.instances import Instance, image_of
 
 if TYPE_CHECKING:
     from corolistener.sim.vms import VmWorld
@@ -29,14 +29,13 @@ def instance_of(vm_world: "VmWorld", node: NodeId, image: VmName) -> Instance | 
 def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
     """Return whether this instance is legitimately missing from the ledger.
 
-    That is the case if the user or the settings exclude the VM from management, if the VM was renamed, or if another VM has the
-    same name.
+    That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
     """
     instance, ledger = instance_of(vm_world, node, image), vm_world.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
         return False
     hidden = instance.vm.name in vm_world.nodes[node].hypervisor.hidden
-    return instance.let_go or hidden or instance.vm.name in ledger.placements or instance.vm.uuid != UUID + instance.vm.name
+    return instance.let_go or hidden or instance.vm.name in ledger.placements
 
 
 def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:

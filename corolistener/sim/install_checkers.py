@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import SuspendVm
 from corolistener.ids import NodeId
+from corolistener.sim.instances import image_of
 
 if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
@@ -49,8 +50,8 @@ class InstallChecker:
         instance = world.vm_world.nodes[node].hypervisor.instances.get(action.name) if world.vm_world is not None else None
         if daemon is None or daemon.asked or daemon.poisoned or self.new.get(node) is not daemon:
             return None
-        if checker is None or action.name in checker.named | checker.spoken or checker.leased.get(node) is daemon:
+        if checker is None or instance is None or checker.leased.get(node) is daemon:
             return None
-        if instance is not None and instance.running and instance.generation == 0:
+        if image_of(instance.vm) not in checker.placed | checker.spoken and instance.running and instance.generation == 0:
             return f"node {node} suspends {action.name}, which no ledger has ever known: {action.reason.value}"
         return None

@@ -483,5 +483,5 @@ class Totem:
         """Return the version, cluster name and addresses that this node's corosync reports."""
         file = self.nodes[node].file
         return CorosyncConfigVersion(
-            file.version, file.cluster, node, (f"172.31.224.{node}",) if file.cluster != SAMPLE else ("127.0.0.1",)
+            file.version, file.cluster, node, (f"172.31.224.{node}",) if node not in self.strangers else ("127.0.0.1",)
         )

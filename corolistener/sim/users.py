@@ -17,10 +17,11 @@ class Users:
 
     - `vms`: all VMs, by name.
     - `wanted`: for each VM, True if it should run.
-    - `shut_down`: the VMs that were ever shut down by a user or named in a stop request.
-    - `ordered_down`: the VMs that were ever named in a stop request.
+    - `shut_down`: the VMs that were shut down by a user or named in a stop request, until the cluster must know that they
+      run again.
+    - `ordered_down`: the VMs in `shut_down` that were named in a stop request.
     - `began`: the node and time of each VM's manual start since its last shutdown.
-    - `doubled`: the VMs of which a user started a second instance.
+    - `doubled`: the VMs of which a user started a second instance, until only one is left.
     - `let_go`: the VMs that a user has made unmanaged, until the cluster must know that they are managed again.
     - `hidden`: the instances (node, VM) that a node's settings have ever excluded from adoption.
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
@@ -45,6 +46,12 @@ class Users:
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
+
+    def runs_again(self, name: VmName) -> None:
+        """Record that the cluster must know that this VM runs, and has only one instance. Earlier actions excuse nothing."""
+        if self.wanted.get(name):
+            for excused in (self.shut_down, self.ordered_down, self.doubled):
+                excused.discard(name)
 
     def just_down(self, name: VmName, now: int) -> bool:
         """Return whether the VM is shut down, or was started again so recently that the master may not know."""

@@ -7,9 +7,9 @@ able to record it for KNOWN_MS. Whether the cluster did record the change is nev
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from corolistener.core.ledger import replication
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId, VmName
+from corolistener.sim import accounts
 from corolistener.sim.instances import Instance
 
 if TYPE_CHECKING:
@@ -43,6 +43,18 @@ def once_known(vm_world: "VmWorld", name: VmName, shows: Callable[[Instance], bo
     look(heap.now)
 
 
+def started(vm_world: "VmWorld", name: VmName) -> None:
+    """After a start of a VM, stop excusing its earlier shutdowns and second instances as soon as the cluster must know."""
+
+    def runs(instance: Instance) -> bool:
+        row = vm_world.newest().row_of(instance.vm)
+        queued = any(daemon.queue for daemon in vm_world.world.daemons.values())  # a paused daemon may hold a stop request
+        return row is not None and row.on and not row.frozen and not queued
+
+    if name in vm_world.users.shut_down | vm_world.users.doubled:
+        once_known(vm_world, name, runs, lambda: vm_world.users.runs_again(name))
+
+
 def _visible(vm_world: "VmWorld", node: NodeId, instance: Instance) -> bool:
     """Return whether the instance is managed, runs where it is placed, and is observed by a daemon."""
     hypervisor, ledger = vm_world.nodes[node].hypervisor, vm_world.newest()
@@ -55,15 +67,16 @@ def _visible(vm_world: "VmWorld", node: NodeId, instance: Instance) -> bool:
 def _records(vm_world: "VmWorld", node: NodeId) -> bool:
     """Return whether the node is in a view that has a master, and whose members can all commit changes of the ledger."""
     world, master = vm_world.world, False
-    for member in world.daemons[node].pump.core.state.group.present if node in world.daemons else ():
+    members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
+    for member in members:
         daemon = world.daemons.get(member)
         if daemon is None or not daemon.responsive or daemon.machine.memory.full or not world.totem.hears(node, member):
             return False
         s = daemon.pump.core.state
-        if not s.lease.valid(world.clock(member)) or replication.committed(s) < 0:
+        if not s.lease.valid(world.clock(member)) or not s.replica.open:
             return False
         master = master or s.role.acting
-    return master
+    return master and accounts.durable(world, members, node)
 
 
 def stale(vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:

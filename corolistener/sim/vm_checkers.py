@@ -55,24 +55,22 @@ class VmChecker:
         create."""
         self.top = Version()
         self.sure: dict[NodeId, int] = {}
-        """For each node, the time since which its ledger has been open and committed. Without such a ledger, a node cannot
-        detect that a VM was started by hand."""
+        """For each node, the time since which its ledger has been open in a term that a majority has on disk. Without such a
+        ledger, a node cannot detect that a VM was started by hand."""
         self.vague: dict[tuple[VmName, NodeId], int] = {}
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
         self.looked_at = -1
         self.promises = Promises(world)
-        self.named: set[VmName] = set()
-        """The names of all VMs that have ever been in a ledger."""
         self.placed: set[VmName] = set()
         """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
         self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
         """The daemon that last suspended each instance."""
         self.spoken: set[VmName] = set()
-        """The names of VMs that any daemon has ever reported."""
+        """The stable identifiers of all VMs that any daemon has ever reported."""
         self.leased: dict[NodeId, Daemon] = {}
         """For each node, the most recent daemon process that has held a lease."""
-        self.nobodys: dict[tuple[NodeId, VmName], int] = {}
+        self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.starts = StartChecker(world)
         self.pauses = Pauses(world, vm_world)
@@ -91,7 +89,7 @@ class VmChecker:
         if self.looked_at != self.world.heap.now:
             self.looked_at = self.world.heap.now
             for node, daemon in self.world.daemons.items():
-                self._stable_for_good(node, daemon.pump.core.state)
+                self._stays_committed(node, daemon.pump.core.state)
 
     # -- where VMs are running
 
@@ -99,16 +97,16 @@ class VmChecker:
         """Check that no VM runs on two nodes at the same time."""
         for name in self.vm_world.executions.twice:
             where = self.vm_world.executions.now[name].values()
-            lawful = [each for each in where if not each.rogue and not self._astray(each)]
+            lawful = [each for each in where if not each.rogue and not self._misplaced(each)]
             if len(lawful) > 1:
                 self.found(f"{name} runs on nodes {', '.join(str(each.node) for each in where)}")
             for each in where:
                 sure = max(self._known_since(name, each), self.sure.get(each.node, self.world.heap.now))
                 if each.rogue and self.world.heap.now > sure + BY_HAND_MS:
-                    how = "started by hand" if each.by_hand else "left by a migration"
-                    self.found(f"{name}, {how} on node {each.node}, still runs there beside its other copy")
+                    how = "started by hand" if each.by_hand else "left by a migration or a false proof"
+                    self.found(f"{name}, {how} on node {each.node}, still runs there beside its other instance")
 
-    def _astray(self, each: Interval) -> bool:
+    def _misplaced(self, each: Interval) -> bool:
         """Return whether `each` is a duplicate instance that a user started on a node on which the VM is not placed."""
         if not each.by_hand or each.vm not in self.vm_world.users.doubled:
             return False
@@ -171,7 +169,7 @@ class VmChecker:
         for node in sorted(suspects):
             for each in self.vm_world.executions.on(node):
                 if self.unheard_of(each) or identity_checkers.strange(self.vm_world, node, each.vm):
-                    self.nobodys[node, each.vm] = now
+                    self.unmanaged_at[node, each.vm] = now
                     continue
                 self._stops_in_time(each)
 
@@ -179,12 +177,12 @@ class VmChecker:
         """Check the deadlines of the watchdog and of the daemon for a managed VM that runs without a lease."""
         node, now, timing = each.node, self.world.heap.now, self.world.options.timing
         watchdog = self.vm_world.nodes[node].watchdog
-        managed_since = self.nobodys.get((node, each.vm), 0)
+        managed_since = self.unmanaged_at.get((node, each.vm), 0)
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
         over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
         true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
         if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
-            self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not bite")
+            self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
         able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
         if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
@@ -197,14 +195,14 @@ class VmChecker:
         - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
         - The VM has never been reported by a daemon, or the daemon on its node has never held a lease.
         """
-        instance, daemon = self.vm_world.nodes[each.node].hypervisor.instances.get(each.vm), self.world.daemons.get(each.node)
-        unlabelled = instance is not None and instance.generation == 0
+        instance, daemon = identity_checkers.instance_of(self.vm_world, each.node, each.vm), self.world.daemons.get(each.node)
+        if instance is None or instance.generation:
+            return False
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
-        named = each.vm in (mine.placements if each.by_hand else self.named)
+        named = mine.row_of(instance.vm) is not None if each.by_hand else each.vm in self.placed
         blind = each.node in self.vm_world.blind  # a daemon without a configured hypervisor reports no VMs
         untold = blind or each.vm not in self.spoken
-        unknown = not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
-        return unlabelled and unknown
+        return not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
 
     # -- actions
 
@@ -218,17 +216,17 @@ class VmChecker:
                 self.found(vm_changes.stale(self.vm_world, machine.id, action))
                 self.found(self.pauses.broken(machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
-                self._placed_for_good(machine.id, name_of(action), type(action).__name__)
+                self._placement_committed(machine.id, name_of(action), type(action).__name__)
             case SuspendVm(name=name):
                 self.halted[machine.id, name] = self.world.daemons.get(machine.id)
-            case StopVm(name=name) if self._in_nobodys_care(machine.id, name):
+            case StopVm(name=name) if self._never_managed(machine.id, name):
                 self.found(f"node {machine.id} destroys {name}, which no ledger has ever named")
             case Fence(node=node):
                 self.found(self.starts.fenced(machine.id, node))
             case FeedWatchdog(until=Until(not_after=not_after)):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
-                    self.found(f"node {machine.id} feeds its watchdog under a lease that it has not")
+                    self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
             case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # skip a daemon that just resumed
                 for each in self.vm_world.executions.on(machine.id):
                     if self.unheard_of(each) or identity_checkers.strange(self.vm_world, machine.id, each.vm):
@@ -241,7 +239,7 @@ class VmChecker:
                     if machine.id not in self.world.checker.away and self.world.heap.now > told + NEWS_MS:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
 
-    def _in_nobodys_care(self, node: NodeId, name: VmName) -> bool:
+    def _never_managed(self, node: NodeId, name: VmName) -> bool:
         """Return whether the instance exists and its VM has never been in any ledger."""
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         return (
@@ -264,14 +262,14 @@ class VmChecker:
         obtaining a proof for every node that held the VM before."""
         row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
         for other, each in self.vm_world.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
-            if other != node and not each.rogue and not self._astray(each):
+            if other != node and not each.rogue and not self._misplaced(each):
                 self.found(f"{what}({name}) on node {node} while it runs on node {other}")
         for other, at in self.vm_world.nodes.items():
             resumes = [job for job in at.hypervisor.jobs.get(name, ()) if isinstance(job.action, ResumeVm)]
             if other != node and resumes:
                 self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
 
-    def _placed_for_good(self, node: NodeId, name: VmName, what: str) -> None:
+    def _placement_committed(self, node: NodeId, name: VmName, what: str) -> None:
         """Check that a node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority.
         Exception: the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
         s = self.world.daemons[node].pump.core.state
@@ -294,9 +292,9 @@ class VmChecker:
         match message:
             case Inventory():
                 self.promises.said(node, message)
-                self.spoken |= {each.vm.name for each in message.instances}
+                self.spoken |= {image_of(each.vm) for each in message.instances}
             case Hello():
-                self.spoken |= {each.vm.name for each in message.inventory.instances}
+                self.spoken |= {image_of(each.vm) for each in message.inventory.instances}
             case Farewell():
                 self.found(locked_at_farewell(self.world, node))
             case Term():
@@ -347,7 +345,7 @@ class VmChecker:
         """Check that a VM is not taken from a node that runs it, or by a proof about a node that still has a lease."""
         name, lag_ms = row.vm.name, self.vm_world.nodes[node].hypervisor.lag_ms
         runs = self.vm_world.executions.now.get(image_of(before.vm), {}).get(node)
-        proof = after.proven(node)
+        proof = accounts.proof(after, node)
         machine = self.world.machines[node]
         same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
         if runs is not None and not runs.rogue and not self.vm_world.executions.overtaken(runs, self.world.heap.now, lag_ms):
@@ -362,7 +360,7 @@ class VmChecker:
         options = self.vm_world.options
         peer = s.group.peers.get(node)
         if node not in s.group.present or peer is None or peer.disallowed:
-            self.found(f"{row.vm.name} is placed on node {node}, which is no admitted member")
+            self.found(f"{row.vm.name} is placed on node {node}, which is not an admitted member")
         there = [each.vm for each in after.placements.values() if node in each.holders and each.on]
         if sum(vm.memory_kib for vm in there) > options.memory_of(node):
             self.found(f"{row.vm.name} is placed on node {node}, which has no memory left for it")
@@ -381,7 +379,7 @@ class VmChecker:
         if self.parents.setdefault(opened, base) != base:
             self.found(f"term {opened} continues {self.parents[opened]} and {base}")
         if message.whole and self.history.get(base, message.rows) != message.rows:
-            self.found(f"term {opened} says that version {base} has another content than it has")
+            self.found(f"term {opened} says that version {base} has different content than it really has")
 
     def _equal_versions(self, node: NodeId, daemon: "Daemon") -> None:
         """Check that ledgers with the same version have the same content on all nodes."""
@@ -389,7 +387,6 @@ class VmChecker:
         if self.versions.get(node) == (daemon, kept.version):
             return
         self.versions[node] = daemon, kept.version
-        self.named |= kept.ledger.placements.keys()
         self.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
         message, why = self.suspect.get(kept.version, (None, ""))
         if message is not None and all(kept.ledger.placements.get(row.vm.name) == row for row in message.rows.placed):
@@ -400,7 +397,7 @@ class VmChecker:
         if self.history.setdefault(kept.version, rows) != rows:
             self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
 
-    def line_of(self, version: Version) -> Iterator[Version]:
+    def ancestry(self, version: Version) -> Iterator[Version]:
         """Yield a ledger version and its ancestors. The parent of a version is the version from which its term started."""
         yield version
         while (version := replace(version, index=0)) in self.parents:
@@ -410,7 +407,7 @@ class VmChecker:
     def contains(self, later: Version, earlier: Version) -> bool:
         """Return whether the ledger version `later` equals `earlier` or descends from it."""
         term = replace(earlier, index=0)
-        return any(each.index >= earlier.index for each in self.line_of(later) if replace(each, index=0) == term)
+        return any(each.index >= earlier.index for each in self.ancestry(later) if replace(each, index=0) == term)
 
     def _disks(self, version: Version) -> list[NodeId]:
         """Return the nodes whose disks have this ledger version or a descendant of it.
@@ -434,22 +431,24 @@ class VmChecker:
         version = _version_of(s, name)
         return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
 
-    def _stable_for_good(self, node: NodeId, s: State) -> None:
+    def _stays_committed(self, node: NodeId, s: State) -> None:
         """Check that a committed ledger version is on a majority of disks, and that all later commits descend from it."""
         upto = replication.committed(s)
-        if upto < 0:
+        if s.replica.open and (node in self.sure or self._kept(replace(s.replica.version, index=0), node)):
+            self.sure.setdefault(node, self.world.heap.now)
+        else:
             self.sure.pop(node, None)
+        if upto < 0:
             return
-        self.sure.setdefault(node, self.world.heap.now)
         if upto == self.top.index and same_term(s.replica.version, self.top):
             return
         version = replace(s.replica.version, index=upto)
         if self.contains(version, self.top):
             if not self._kept(version, node):
-                self.found(f"node {node} takes version {version} to be stable: it is on the disks of {self._disks(version)}")
+                self.found(f"node {node} treats version {version} as committed, but only {self._disks(version)} have it")
             self.top = version
         elif not self.contains(self.top, version):
-            self.found(f"version {self.top} was stable and is lost: now {version} is, on node {node}")
+            self.found(f"version {self.top} was committed and is lost: node {node} has committed {version} instead")
 
 
 def _version_of(s: State, name: VmName) -> Version:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.ids import NodeId
+from corolistener.sim.error_faults import ERROR_FAULTS
 from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.fault import Drawn, Fault, Undo
 from corolistener.sim.identity_faults import IDENTITY_FAULTS
@@ -89,6 +90,7 @@ EXTRA_FAULTS: dict[str, Fault] = {
     "migration-doubles": Fault(_both_run, 1, (12_000, 25_000)),
     "operator-forgets": Fault(_forgets, 2, (), lambda dice, nodes: _vm_and_delay(dice, nodes)[: dice.randint(1, 2)]),
     "vm-recreated": Fault(_recreated, 1, (), _vm_and_delay),
+    **ERROR_FAULTS,
 }
 """Maps the fault names in stories and random runs to their definitions."""
 

@@ -1,12 +1,14 @@
 """The state that the VMs of a virtual cluster must reach after all faults have ended."""
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
-from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.actions import Answer, Note
+from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts, identity_checkers
@@ -15,6 +17,8 @@ from corolistener.sim.instances import Instance, image_of
 if TYPE_CHECKING:
     from corolistener.sim.vms import VmWorld
     from corolistener.sim.world import World
+
+REMINDED_MS = 61_000
 
 
 def unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State]) -> str | None:
@@ -39,7 +43,7 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
     if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
         return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
     if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
-        return f"node {node}: stable up to {replication.committed(s)} of {first.version}"
+        return f"node {node}: committed up to {replication.committed(s)} of {first.version}"
     mine = s.instances
     if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
         return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
@@ -50,15 +54,16 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
 
 def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger) -> str | None:
     """Return a description of a VM that should be in the ledger and is not, or None."""
-    for name, wanted in vm_world.users.wanted.items():
-        runs = vm_world.executions.now.get(name, {})
-        let_go = any(identity_checkers.strange(vm_world, node, name) for node in runs)
-        if not wanted or let_go or any(image_of(row.vm) == name for row in ledger.placements.values()):
+    managed = {image_of(row.vm) for row in ledger.placements.values()}
+    for image in sorted(vm_world.executions.now.keys() - managed):
+        runs = vm_world.executions.now[image]
+        if runs and not any(identity_checkers.strange(vm_world, node, image) for node in runs):
+            return f"{image} runs on {sorted(runs)} and is not in the ledger"
+    for name, vm in vm_world.users.vms.items():
+        if not vm_world.users.wanted.get(name) or image_of(vm) in managed or vm_world.executions.now.get(image_of(vm)):
             continue
-        if runs:
-            return f"{name} runs on {sorted(runs)} and is in nobody's care"
         if waits := [node for node in states if _interrupted(world, vm_world, node, name)]:
-            return f"{name} is suspended on {waits} and is in nobody's care"
+            return f"{name} is suspended on {waits} and is not in the ledger"
     return None
 
 
@@ -134,7 +139,7 @@ def _frozen_unsettled(
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
     allowed = all(accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
-    return f"{name} is frozen, and nobody has a second instance" if allowed and _uncontested(world, states, row) else None
+    return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
 
 
 def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
@@ -152,7 +157,7 @@ def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, Sta
 
 def _lost_unsettled(vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
     """Check that a VM stays placed on a lost node only if no member can take it."""
-    proven = all(ledger.proven(node) is not None for node in row.holders if node not in states)  # `undone` finds missing proofs
+    proven = all(accounts.proof(ledger, node) for node in row.holders if node not in states)  # `undone` finds missing proofs
     if vm_world.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(vm_world, states, ledger, row)):
         return f"{row.vm.name} is placed on node {row.node}, which is not here, and fits on node {taker}"
     return None
@@ -163,7 +168,7 @@ def _placed_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, 
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
-        return f"{name} has stale copies on {stale}"
+        return f"{name} has stale instances on {stale}"
     if not running and _rests(world, name, row.node):
         return None
     if running != [row.node]:
@@ -189,13 +194,27 @@ def _granted(world: "World", request: int) -> bool:
     return any(each.request == request and each.done and each.code == "ok" for each in answers)
 
 
+def unmentioned(world: "World", vm_world: "VmWorld") -> str | None:
+    """Return a VM that should run, runs nowhere, and was not named in the log during the last minute (safety.md, rule 12)."""
+    rows = (row for row in vm_world.newest().placements.values() if row.on and not _running(vm_world, row))
+    down = [row.vm.name for row in rows if row.frozen or not _rests(world, row.vm.name, row.node)]
+    if not down:
+        return None
+    recent = takewhile(lambda each: each[0] >= world.heap.now - REMINDED_MS, reversed(world.told))
+    lines = [dict(what.fields) for _, _, what in recent if isinstance(what, Note) and what.code is NoteCode.VM_WAITS]
+    named = {name for line in lines for name in line["names"].split(" and ")[0].split(", ")}
+    cut_off = sum(int(line["vms"]) - len(line["names"].split(", ")) for line in lines)  # a long list ends with a count
+    silent = sorted(set(down) - named)
+    return f"{silent[0]} should run and does not, and the log does not say so" if len(silent) > cut_off else None
+
+
 def undone(vm_world: "VmWorld", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
     """Return which recovery step is missing for the `absent` nodes, which are permanently off; None if recovery is complete.
 
     The step is either a proof that such a node runs nothing, or the start of one of its VMs that fits on another node.
     """
     ledger = next(iter(states.values())).replica.ledger
-    unproven = [node for node in absent if ledger.proven(node) is None and any(each.on for each in ledger.on(node))]
+    unproven = [node for node in absent if accounts.proof(ledger, node) is None and any(each.on for each in ledger.on(node))]
     if unproven:
         return f"there is no proof about node {unproven[0]}, which operators have confirmed to be off"
     lost = [row for row in ledger.placements.values() if row.node in absent and row.on and not row.frozen]

@@ -44,7 +44,7 @@ from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
-from corolistener.sim import settings
+from corolistener.sim import settings, vm_changes
 from corolistener.sim.agents import Agent, Manner
 from corolistener.sim.executions import Executions
 from corolistener.sim.hypervisor import Hypervisor
@@ -265,6 +265,7 @@ class VmWorld:
             del self.users.paused[name]  # only a start on the same node resumes the instance that the user paused
         hypervisor.begin_by_hand(vm, rogue)
         self.users.began[name] = node, self.world.heap.now
+        vm_changes.started(self, name)
         self.world.changed()
 
     def newest(self) -> Ledger:
@@ -364,6 +365,7 @@ class VmWorld:
                 self.users.wanted[name] = False
             case StartRequest(name):
                 self.users.wanted[name] = True
+                vm_changes.started(self, name)
                 if (rest := self.users.paused.pop(name, None)) is not None:
                     self.users.asked_up[name] = rest, self.world.requests
             case FenceRequest(node):
@@ -390,7 +392,7 @@ class VmWorld:
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)
             at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
-            self.users.ended |= put_right(at.hypervisor)
+            self.users.ended |= put_right(at.hypervisor, self.newest())
             self.start_hypervisor(node)
 
     def keep_up(self, absent: Sequence[NodeId] = ()) -> None:

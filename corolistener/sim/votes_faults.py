@@ -9,6 +9,7 @@ from corolistener.coroconf.rewrite import with_node_edited
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.ids import NodeId
 from corolistener.sim import accounts
+from corolistener.sim.conffile import cluster_of
 from corolistener.sim.conffile import read as file_read
 from corolistener.sim.fault import Fault, Undo
 from corolistener.sim.totem import SAMPLE
@@ -99,11 +100,17 @@ def _device_moves(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Restart corosync with the distribution's sample corosync.conf. That file has a different cluster name and lists only this
-    node, so the node is quorate on its own."""
+    node, so the node is quorate on its own.
+
+    With the argument `edited`, an administrator has given the sample the cluster's name and a version of its own. Only the
+    address and that version show that it is not the cluster's file.
+    """
     world.stop_corosync(node)
     world.totem.strangers.add(node)
     if world.machines[node].powered:
-        world.totem.start(node, FileRead(0, ((node, 1),), 1, cluster=SAMPLE))
+        own = cluster_of(world.machines[node].disk.text)
+        version, name = (own.id.version + 100, own.name) if "edited" in words else (0, SAMPLE)
+        world.totem.start(node, FileRead(version, ((node, 1),), 1, cluster=name))
         world.connect_later(node)
 
     def back() -> None:
@@ -134,7 +141,7 @@ VOTES_FAULTS: dict[str, Fault] = {
     "reload-read": Fault(_reload_read),
     "device-lost": Fault(_device_lost, 2, (300, 4000, 9000, 20_000)),
     "device-moves": Fault(_device_moves, 3),
-    "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000)),
+    "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000), lambda dice, nodes: dice.choice(((), ("edited",)))),
     "announcements-cross": Fault(_crossing),
     "votes-changed": Fault(_changed, 0, (), _step),  # weight 0: seeds_votes draws this fault separately
 }

@@ -28,6 +28,11 @@ MEND = ": systemctl restart corosync"
             "corosync runs with address 10.0.0.9, the file says 10.0.0.3" + MEND,
         ),
         (CorosyncConfigVersion(6, "VMmanager", ME, ("10.0.0.9",)), ""),
+        (CorosyncConfigVersion(8, "VMmanager", ME, ("10.0.0.9",)), ""),
+        (
+            CorosyncConfigVersion(2, "VMmanager", ME, ("10.0.0.9",)),
+            "corosync runs with address 10.0.0.9, the file says 10.0.0.3" + MEND,
+        ),
         (
             CorosyncConfigVersion(0, "VMmanager", ME, ("127.0.0.1",)),
             "corosync runs with address 127.0.0.1, the file says 10.0.0.3" + MEND,
@@ -40,6 +45,13 @@ def test_what_runs_is_what_the_file_says(runs: CorosyncConfigVersion, why: str) 
     core.step(runs, Instant(1))
     assert foreign(core.state) == why
     assert core.status(Instant(1)).foreign == why
+
+
+def test_the_address_may_change_in_a_file_that_skips_versions() -> None:
+    core = Core(Config(ME, "boot", "process", CLUSTER))
+    core.step(CorosyncConfigVersion(7, "VMmanager", ME, ("10.0.0.3",)), Instant(1))
+    core.state.local_file.found(Cluster(ConfigId(20, "b"), "VMmanager", (NodeEntry(ME, address="10.0.0.9"),)))
+    assert foreign(core.state) == ""
 
 
 def test_it_is_told_once_and_ends() -> None:

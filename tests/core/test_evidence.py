@@ -20,7 +20,7 @@ LET_GO_MS = 5130 + 2000
 
 
 def seen(kind: ProofKind | None = None, boot: str = "boot", alive: bool = True) -> Fencing:
-    evidence = {N1: Proven(N1, boot, kind)} if kind is not None else {}
+    evidence = {N1: {kind: Proven(N1, boot, kind)}} if kind is not None else {}
     return Fencing(gone={N1: LOST}, alive={N1} if alive else set(), evidence=evidence)
 
 

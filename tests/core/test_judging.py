@@ -35,7 +35,7 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
     assert (attempt.done_at, attempt.failures, s.fencing.evidence) == (None, 1, {})
     attempt.done_at, s.group.ring_nodes = NOW, (ME, OTHER)
     agents._judge(s, GONE, attempt, Instant(NOW + 1))
-    assert s.fencing.evidence[GONE].kind is ProofKind.AGENT
+    assert list(s.fencing.evidence[GONE]) == [ProofKind.AGENT]
     assert s.fencing.attempts == {}
 
 

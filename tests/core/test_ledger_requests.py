@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from test_invariants import acting
 
+from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Known, Rows
 from corolistener.core.operators import ledger_requests
 from corolistener.core.protocol.actions import Answer
@@ -20,6 +21,17 @@ def test_a_confirmation_waits_for_its_proof_if_an_agent_failed_on_a_node_without
     s.group.peers[s.me] = replace(s.group.peers[s.me], unfenced=((LOST, "no route"),))
     ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
     assert ledger_requests.answer(s, NOW) == [NOW + ledger_requests.WAIT_MS]
+
+
+def test_a_confirmation_is_refused_if_the_settings_do_not_accept_it() -> None:
+    s = acting().state
+    s.group.joined, s.config = True, replace(s.config, vms=replace(s.config.vms, proofs=(ProofKind.FAREWELL,)))
+    s.replica.ledger.take(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
+    ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
+    answer = s.out.take()[-1]
+    assert isinstance(answer, Answer)
+    assert answer.code == "refused"
+    assert "[fencing] proofs" in dict(answer.fields)["why"]
 
 
 def test_a_core_that_breaks_answers_after_it_has_released_everything() -> None:

@@ -6,9 +6,11 @@ from typing import Any
 from corolistener.core.configuration import change_requests
 from corolistener.core.mastership import mastership
 from corolistener.core.membership import belonging, connectivity, recount, view_changes
+from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import quorum
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.quorum import Quorum, Whole
+from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import NodeId
 
 
@@ -21,6 +23,10 @@ def _lists_alone(
     return tuple(each for each in every if any(each.nodes >= {entry.id for entry in listed} for listed in lists))
 
 
+def _any_version(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
+    return address in runs.addresses or runs.version not in (0, s.local_file.file.version)
+
+
 VOTES: dict[str, list[tuple[Any, str, Any]]] = {
     "what votequorum counts is all there is": [(Quorum, "most", lambda self, nodes, device: True)],
     "nodes that were added are a majority alone": [(view_changes, "wholes", _lists_alone)],
@@ -30,4 +36,5 @@ VOTES: dict[str, list[tuple[Any, str, Any]]] = {
     "votequorum is never told what it expects": [(recount, "reconcile", lambda s, now: None)],
     "a node stays although no ring lasts with it": [(connectivity, "reconcile", lambda s, now: None)],
     "any corosync is the cluster's own": [(belonging, "foreign", lambda s: "")],
+    "any other version explains another address": [(belonging, "_may_have", _any_version)],
 }

@@ -65,6 +65,7 @@ class LocalFile:
 
     - `file`: the id of the file on disk.
     - `cluster`: the parsed content of that file.
+    - `replaced`: the version that was on disk before that file; 0 if this process does not know it.
     - `target`: the file that should replace the file on disk.
     - `running`: the version that corosync has loaded; 0 if unknown.
     - `told`: the last report about the file that was sent to the other members.
@@ -77,6 +78,7 @@ class LocalFile:
     me: NodeId
     file: ConfigId
     cluster: Cluster
+    replaced: int = 0
     running: int = 0
     told: Stored = Stored(ConfigId())
     target: ConfigId | None = None
@@ -125,8 +127,13 @@ class LocalFile:
         self.seen = cluster if self.busy else None
         if self.busy or cluster.id == self.file:
             return False
-        self.file, self.cluster = cluster.id, cluster
+        self._replace(cluster)
         return True
+
+    def _replace(self, cluster: Cluster) -> None:
+        if cluster.id.version != self.file.version:
+            self.replaced = self.file.version
+        self.file, self.cluster = cluster.id, cluster
 
     def set_target(self, target: ConfigId | None, now: Instant) -> None:
         """Set the corosync.conf that this node should fetch; None keeps the current file."""
@@ -218,7 +225,7 @@ class LocalFile:
         cluster = outcome.cluster if outcome.result is Result.DONE else self.seen
         self.seen = None
         if cluster is not None:
-            self.file, self.cluster = cluster.id, cluster
+            self._replace(cluster)
 
     def _installed(self, outcome: Outcome, done: bool, now: Instant, timing: Timing, out: Out) -> None:
         self._take_over(outcome)

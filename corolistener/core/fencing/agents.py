@@ -69,8 +69,7 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
 
 def _proves(s: FencingScope, node: NodeId) -> bool:
     """Return whether evidence of an accepted kind already shows that `node` runs nothing. If so, no fence agent is needed."""
-    seen, boot = s.fencing.evidence.get(node), s.replica.ledger.known[node].boot
-    return seen is not None and seen.boot == boot and seen.kind in proofs.accepted(s, node)
+    return bool(s.fencing.about(node, s.replica.ledger.known[node].boot, proofs.accepted(s, node)))
 
 
 def cancel_for_returned(s: FencingScope) -> None:
@@ -90,7 +89,7 @@ def _judge(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> Non
     """Accept a fence agent's success once the node has left the ring. If the node does not leave in time, fence it again."""
     assert attempt.done_at is not None
     if node not in s.group.ring_nodes:
-        s.fencing.evidence[node] = Proven(node, attempt.boot, ProofKind.AGENT, f"agent at node {s.me}")
+        s.fencing.observed(Proven(node, attempt.boot, ProofKind.AGENT, f"agent at node {s.me}"))
         del s.fencing.attempts[node]
     elif now >= attempt.done_at + s.config.timing.agent_ms:
         attempt.why = "corosync still sees it"

@@ -48,7 +48,8 @@ class Fencing:
     - `gone`: when each node became unreachable.
     - `alive`: the nodes whose daemon was running when the node was lost.
     - `grace_until`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
-    - `evidence`: observations that may become a proof.
+    - `evidence`: observations that may become a proof, by node and kind. An observation of one kind must not replace that of
+      another kind, because the settings may not accept the new one, or it may count later.
     - `attempts`: this node's fencing attempts, by lost node.
     - `met`: the nodes that a member has seen since the cluster started.
     - `awaited`: the nodes that no member has seen yet (core/fencing/start_grace).
@@ -58,7 +59,7 @@ class Fencing:
     gone: dict[NodeId, Instant] = field(default_factory=dict)
     alive: set[NodeId] = field(default_factory=set)
     grace_until: dict[NodeId, Instant] = field(default_factory=dict)
-    evidence: dict[NodeId, Proven] = field(default_factory=dict)
+    evidence: dict[NodeId, dict[ProofKind, Proven]] = field(default_factory=dict)
     attempts: dict[NodeId, Attempt] = field(default_factory=dict)
     met: frozenset[NodeId] = frozenset()
     awaited: dict[NodeId, Awaited] = field(default_factory=dict)
@@ -72,6 +73,14 @@ class Fencing:
     def missed(self) -> bool:
         """True if any node is recorded as unreachable, or if there is evidence that a node is off."""
         return bool(self.gone or self.evidence)
+
+    def observed(self, seen: Proven) -> None:
+        """Record evidence that a node runs nothing."""
+        self.evidence.setdefault(seen.node, {})[seen.kind] = seen
+
+    def about(self, node: NodeId, boot: str, accepted: tuple[ProofKind, ...]) -> list[Proven]:
+        """Return the evidence of accepted kinds about this boot of a node."""
+        return [seen for seen in self.evidence.get(node, {}).values() if seen.boot == boot and seen.kind in accepted]
 
     def request(self, node: NodeId) -> None:
         """Record an operator's request to fence this lost node."""
@@ -120,8 +129,7 @@ def _expected(
     """Yield the accepted proofs about the newest known boot of a node, each with the time from which it is valid."""
     if node not in fencing.gone:
         return
-    seen = fencing.evidence.get(node)
-    if seen is not None and seen.boot == known.boot and seen.kind in accepted:
+    for seen in fencing.about(node, known.boot, accepted):
         yield believed_at(seen, known, fencing), seen
     if not exclusive:
         return  # the lost node may have quorum too, so a timeout does not prove that it has stopped its VMs

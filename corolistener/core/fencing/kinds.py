@@ -1,7 +1,7 @@
 """The kinds of proof that a lost node runs nothing. Each is a class; KINDS lists them. Rules: safety.md, "The argument", 5.
 
-A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also put the
-observation into `Fencing.evidence`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
+A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also pass the
+observation to `Fencing.observed`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
 
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known

@@ -111,7 +111,7 @@ def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
     if peer is not None and not member_reports.incoming(s, sender) and _at_rest(s, sender, peer.inventory):
-        s.fencing.evidence[sender] = Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}")
+        s.fencing.observed(Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}"))
 
 
 def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
@@ -126,7 +126,7 @@ def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
 def confirmed(s: FencingScope, message: Confirm, now: Instant) -> None:
     """Record an operator's confirmation that a node is off. Ignore it if the node is present."""
     if not presence.here(s, message.node) and message.node not in s.group.ring_nodes:
-        s.fencing.evidence[message.node] = Proven(message.node, message.boot, ProofKind.OPERATOR, message.by)
+        s.fencing.observed(Proven(message.node, message.boot, ProofKind.OPERATOR, message.by))
         s.fencing.gone.setdefault(message.node, now)
 
 

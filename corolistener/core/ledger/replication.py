@@ -12,7 +12,8 @@ from dataclasses import replace
 from corolistener.core.ledger import witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
-from corolistener.core.model.rows import EMPTY, Known, Rows, Version, same_term
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, same_term
 from corolistener.core.protocol.actions import Multicast, Record
 from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -142,6 +143,8 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         replica.take(message.rows, whole=True)
     replica.sure = frozenset(replica.ledger.known)
     present = tuple(node for node in s.group.present if node in replica.ledger.proofs)
+    for node in present:
+        _log_if_refuted(s, replica.ledger.proofs[node])
     replica.take(Rows(known=_announced(s), voided=present, cluster=replica.ledger.cluster or message.opener))
     if replica.doubt:
         replica.doubt, replica.whole = "", True
@@ -154,6 +157,12 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     owner, owned = replica.ledger.cluster, replica.ledger.owned
     s.group.ledger_opened(replica.version, owner, owned)
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
+
+
+def _log_if_refuted(s: LedgerScope, proof: Proven) -> None:
+    """Warn if a member was reported as switched off, but still has the same boot id. Its VMs may have run twice."""
+    if proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR) and proof.boot == s.group.peers[proof.node].boot:
+        s.out.note(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
 
 
 def _announced(s: LedgerScope) -> tuple[Known, ...]:

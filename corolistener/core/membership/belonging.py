@@ -26,8 +26,10 @@ def foreign(s: MembershipScope) -> str:
 
 
 def _may_have(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
-    """Return True if the address matches, or may be changing because corosync has another version of the file.
+    """Return True if the address matches, or may be changing because corosync runs the file's previous or next version.
 
-    A distribution's sample file has no version. A cluster that was made from the sample may still have its name and node id.
+    Any other version explains nothing: a sample file may have the cluster's name and node id, and any version or none (0).
     """
-    return not address or address in runs.addresses or runs.version not in (0, s.local_file.file.version)
+    version = s.local_file.file.version
+    neighbours = (s.local_file.replaced or version - 1, version + 1)
+    return not address or address in runs.addresses or (runs.version != 0 and runs.version in neighbours)

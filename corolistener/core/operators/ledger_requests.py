@@ -47,6 +47,8 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
 
 
 def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
+    if ByOperator.kind not in s.config.vms.proofs:
+        return "a confirmation is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if presence.here(s, node) or node in s.group.ring_nodes:
         return f"node {node} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:

@@ -103,6 +103,7 @@ class NoteCode(Enum):
     EMPTYING = "emptying"
     DISMISSED = "node-dismissed"
     PROOF_MISSING = "proof-missing"
+    PROOF_REFUTED = "proof-refuted"
     AWAITED = "node-awaited"
     FENCING = "fencing"
     FENCED = "fenced"
