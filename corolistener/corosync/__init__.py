@@ -1,1 +1,1 @@
-"""Python bindings for corosync's C libraries. They make no decisions, do not retry, and import no other package of ours."""
+"""Python bindings for corosync's C libraries. They make no decisions, never retry, and import no other project package."""

@@ -76,7 +76,7 @@ class Cfg(Handle):
     """A connection to the cfg service. After trackstart(), dispatch() returns ShutdownRequested."""
 
     def __init__(self) -> None:
-        """Connect. Raises LibraryUnavailable if corosync does not run, Access without permission, TryAgain if it is busy."""
+        """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         callbacks = ffi.new("corosync_cfg_callbacks_t *")
         callbacks.corosync_cfg_shutdown_callback = lib.cfg_shutdown_requested
         handle = ffi.new("corosync_cfg_handle_t *")
@@ -94,11 +94,11 @@ class Cfg(Handle):
         return node[0]
 
     def get_node_addrs(self, node: int) -> tuple[str, ...]:
-        """The addresses of a node, in the order of its links; 0 is this node. Raises NotExist for a node that is not on the
-        ring.
+        """Return the addresses of a node, ordered by link number. Node id 0 means this node. Raises NotExist for a node that is
+        not on the ring.
 
-        corosync 3.1.7 gives every address the family of the first one. If a node has links of both families, use only the first
-        address, and take the others from node_status().
+        corosync 3.1.7 reports all addresses with the address family of the first address. If a node has both IPv4 and IPv6
+        links, use only the first address, and take the others from node_status().
         """
         addresses, count = ffi.new("corosync_cfg_node_address_t[]", lib.CFG_MAX_LINKS), ffi.new("int *")
         self._call(lib.corosync_cfg_get_node_addrs, node, lib.CFG_MAX_LINKS, count, addresses)
@@ -138,7 +138,7 @@ class Cfg(Handle):
         self._call(lib.corosync_cfg_reopen_log_files)
 
     def kill_node(self, node: int, reason: str) -> None:
-        """Make corosync on a node exit at once, and log `reason` there (at most 255 bytes). This does not fence the node.
+        """Make corosync on a node log `reason` (at most 255 bytes) and exit at once. This does not fence the node.
 
         Raises NotExist for a node that is not on the ring.
         """

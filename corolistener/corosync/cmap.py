@@ -94,11 +94,12 @@ _library = Library(ffi, lib.cmap_fd_get, lib.cmap_dispatch, lib.cmap_finalize, l
 class Cmap(Handle):
     """A connection to one of corosync's maps. After track_add(), dispatch() returns KeyChanged.
 
-    A key has 3 to 255 of the characters a-z A-Z 0-9 . _ - / and the colon. Creating any other key raises NameTooLong.
+    A key is 3 to 255 characters long, and may contain only a-z A-Z 0-9 . _ - / and the colon. Creating any other key raises
+    NameTooLong.
     """
 
     def __init__(self, which: Map = Map.ICMAP) -> None:
-        """Connect. Raises LibraryUnavailable if corosync does not run, Access without permission, TryAgain if it is busy."""
+        """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         handle = ffi.new("cmap_handle_t *")
         check("cmap_initialize_map", lib.cmap_initialize_map(handle, which))
         super().__init__(_library, handle[0])
@@ -160,9 +161,10 @@ class Cmap(Handle):
                 continue
 
     def track_add(self, key: str, *, prefix: bool = False, events: Event = EVERY_EVENT) -> int:
-        """Subscribe to `events` of `key`, or with `prefix` of all keys that begin with `key`. Returns a tracking handle.
+        """Subscribe to `events` of `key`, and return a tracking handle.
 
-        The key need not exist yet. Setting a key to its present value is not an event.
+        If `prefix` is True, all keys that begin with `key` are tracked. The key need not exist yet. Setting a key to its
+        present value is not an event.
         """
         name = c_string("cmap_track_add", key, lib.CMAP_KEYNAME_MAXLEN) if key else ffi.NULL
         flags = events | (lib.CMAP_TRACK_PREFIX if prefix else 0)

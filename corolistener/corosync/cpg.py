@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Reason(IntEnum):
-    """Why a process is in the list `joined` or `left`. UNDEFINED in lists of members."""
+    """The reason why a process joined or left a group. In a list of current members, the reason is UNDEFINED."""
 
     UNDEFINED = 0
     JOIN = 1
@@ -69,10 +69,10 @@ _library = Library(ffi, lib.cpg_fd_get, lib.cpg_dispatch, lib.cpg_finalize, lib.
 
 
 class Cpg(Handle):
-    """A connection to cpg, for one join() of one group. dispatch() returns Delivered, GroupChanged and RingChanged."""
+    """A connection to cpg. It can call join() only once. dispatch() returns Delivered, GroupChanged and RingChanged."""
 
     def __init__(self) -> None:
-        """Connect. Raises LibraryUnavailable if corosync does not run, Access without permission, TryAgain if it is busy."""
+        """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         model = ffi.new("cpg_model_v1_data_t *")
         model.model = lib.CPG_MODEL_V1
         model.cpg_deliver_fn = lib.cpg_delivered
@@ -108,10 +108,10 @@ class Cpg(Handle):
         self._left = True
 
     def mcast(self, message: bytes) -> None:
-        """Send a message to the joined group. Raises TryAgain if corosync's queue is full, NotExist without a group.
+        """Send a message to the joined group. Raises TryAgain if corosync's queue is full, and NotExist if no group is joined.
 
-        A message larger than max_atomic_msgsize() is sent in pieces and delivered as a whole. This call then takes longer. It
-        raises Interrupt if the group changed meanwhile; then no member receives the message.
+        A message larger than max_atomic_msgsize() is sent in pieces and delivered as a whole. Sending such a message takes
+        longer. If the group changes during that time, the call raises Interrupt and no member receives the message.
         """
         self._joined("cpg_mcast_joined")  # if no group is joined, corosync would only log an error and drop the message
         base = ffi.from_buffer(message)
@@ -119,7 +119,7 @@ class Cpg(Handle):
         self._call(lib.cpg_mcast_joined, lib.CPG_TYPE_AGREED, iovec, 1)
 
     def membership(self, group: str | bytes) -> tuple[Process, ...]:
-        """The processes in `group`, which need not be the joined one. Empty if there is no such group."""
+        """Return the processes in any `group`, even if this handle has not joined it. Empty if there is no such group."""
         members, count = ffi.new("struct cpg_address[]", lib.CPG_MEMBERS_MAX), ffi.new("int *")
         self._call(lib.cpg_membership_get, _name("cpg_membership_get", group), members, count)
         return _processes(members, count[0])

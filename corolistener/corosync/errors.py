@@ -1,6 +1,6 @@
-"""One exception for each error status of corosync's corotypes.h, and the only function that raises them by status.
+"""One exception class for each error status in corosync's corotypes.h. `check` converts a status to its exception.
 
-CsError is the root. Each subclass defines a status code, corosync's name for that code, and a description. We write the
+CsError is the base class. Each subclass defines a status code, corosync's name for that code, and a description. We write the
 descriptions ourselves, because corosync's cs_strerror does not cover all statuses.
 """
 
@@ -9,7 +9,7 @@ OK = 1
 
 
 class CsError(Exception):
-    """A call to corosync failed. This class itself is raised for a status that this version does not know.
+    """A call to corosync failed. The base class is raised directly only for an unknown status code.
 
     `call` is the C function, `status` the number that it returned. str() is one line that an operator can read.
     """

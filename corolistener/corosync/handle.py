@@ -21,7 +21,7 @@ MOST_AT_ONCE = 64
 
 
 class Inbox:
-    """The values that the callbacks of one handle have copied, and that dispatch() has not returned yet."""
+    """Buffers the events that the callbacks of one handle have received, until dispatch() returns them."""
 
     __slots__ = ("failure", "values")
 
@@ -31,7 +31,7 @@ class Inbox:
 
 
 class Library:
-    """One C library: its fd_get, dispatch and finalize functions under common names, and the inboxes of its open handles."""
+    """Wraps one C library: its fd_get, dispatch and finalize functions, and the event buffer of each open handle."""
 
     def __init__(
         self,
@@ -112,10 +112,10 @@ class Handle:
             return function(*arguments)
 
     def _dispatch(self) -> list[Any]:
-        """Return the values that callbacks copied, oldest first. Runs at most MOST_AT_ONCE callbacks. Never blocks.
+        """Run the pending callbacks, and return their events, oldest first. Runs at most MOST_AT_ONCE callbacks. Never blocks.
 
-        If the connection breaks, the values copied before are returned first, and the next dispatch() raises. An exception of a
-        callback is raised at once, and the next dispatch() returns the values copied before it.
+        If the connection breaks, the buffered events are returned first, and the next dispatch() raises the error. If a
+        callback fails, its exception is raised at once, and the next dispatch() returns the buffered events.
         """
         library, inbox = self._library, self._inbox
         if not self._handle:

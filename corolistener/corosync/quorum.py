@@ -60,7 +60,7 @@ class Quorum(Handle):
     """
 
     def __init__(self) -> None:
-        """Connect. Raises LibraryUnavailable if corosync does not run, Access without permission, TryAgain if it is busy."""
+        """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         model = ffi.new("quorum_model_v1_data_t *")
         model.model = lib.QUORUM_MODEL_V1
         model.quorum_notify_fn, model.nodelist_notify_fn = lib.quorum_changed, lib.quorum_nodelist_changed

@@ -105,7 +105,7 @@ class VoteQuorum(Handle):
     """A connection to votequorum. After trackstart(), dispatch() returns the types in Value."""
 
     def __init__(self) -> None:
-        """Connect. Raises LibraryUnavailable if corosync does not run, Access without permission, TryAgain if it is busy."""
+        """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         callbacks = ffi.new("votequorum_callbacks_t *")
         callbacks.votequorum_quorum_notify_fn = lib.votequorum_states_changed
         callbacks.votequorum_nodelist_notify_fn = lib.votequorum_nodelist_changed
@@ -182,7 +182,7 @@ class VoteQuorum(Handle):
         self._call(lib.votequorum_qdevice_poll, _device("votequorum_qdevice_poll", name), cast_vote, ring_id[0])
 
     def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """Set whether this partition may stay quorate only by the device's vote. Errors as in qdevice_update()."""
+        """Set whether the quorum device's vote alone may keep this partition quorate. Raises as qdevice_update() does."""
         self._call(lib.votequorum_qdevice_master_wins, _device("votequorum_qdevice_master_wins", name), allow)
 
 

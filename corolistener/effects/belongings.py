@@ -1,8 +1,9 @@
-"""Finds the processes of the service on this node by a mark in their environment, and kills them.
+"""Finds the processes of the service on this node by an environment variable (the mark), and kills them.
 
 Every program that this daemon starts for the service gets the mark, and its child processes inherit it, even if they start a
-new session or their parent ends. Children of a marked process also belong to the service, whatever their environment is.
-Processes that systemd starts for a hook (a unit, a manager's scope) have no mark; the hook's `kill` ends them.
+new session or their parent ends. Children of a marked process also belong to the service, whatever their environment is. If a
+hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command terminates
+them.
 """
 
 import os
@@ -35,7 +36,7 @@ def kill(mark: str, within_s: float) -> tuple[int, ...]:
 
 
 def belonging(mark: str) -> dict[int, int]:
-    """Return the start time, by pid, of all marked processes and their descendants, except this process and zombies."""
+    """Map the pid of each marked process and its descendants to its start time. Skips this process and zombies."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
     processes, found = dict[int, _Process](), set[int]()
     for pid in _pids():

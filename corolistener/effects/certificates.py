@@ -1,7 +1,7 @@
 """This node's TLS certificates for live migration, in the places where libvirt and QEMU look for them by default. Blocks.
 
-Each file begins with MARK. If any file of a program lacks MARK, an administrator manages that program's certificates, and we
-change none of its files.
+Each file that we write begins with the line MARK. If a TLS file of libvirt or QEMU lacks this line, we assume that an
+administrator manages that program's certificates, and we leave all its files unchanged.
 """
 
 import contextlib
@@ -72,7 +72,7 @@ def require_library() -> None:
 
 
 def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str] = ()) -> None:
-    """Write the TLS files of one program, so that the program trusts the CA of each valid shared key.
+    """Write the TLS files for libvirt or QEMU. Each valid shared key has its own CA, and the files trust all these CAs.
 
     If `addresses` (this node's ring addresses) is given, also write a new private key and a certificate. The certificate is
     signed by the CA of the shared key in use. Raises ConfigError (unusable shared key), RequestRefused or EffectError.
@@ -149,8 +149,10 @@ def remove() -> list[Path]:
 
 
 def objection(address: str, port: int, timeout_s: float) -> str:
-    """Test the TLS handshake with libvirt at `address`. Returns why a certificate is refused, or "" if both sides accept or if
-    there is no answer in time."""
+    """Test the TLS handshake with libvirt at `address`, and return the reason if either side refuses a certificate.
+
+    Returns "" if the handshake succeeds, or if libvirt does not answer in time.
+    """
     try:
         with socket.create_connection((address, port), timeout_s) as plain:
             return _handshake(plain, address)

@@ -2,7 +2,7 @@
 
 confchange/apply describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
 
-A reload is dangerous while a name server is dead: corosync looks up the names of all nodes, and blocks on every node meanwhile.
+A reload is dangerous while a name server is down: corosync resolves all node names, and hangs on every node during the lookup.
 So corosync reloads only if a setting that it reads has changed. If only priorities change, each node only updates the version
 number in its running corosync.
 """
@@ -63,7 +63,7 @@ class ConfigFile:
         self.versions = Versions(path)
         self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
         self.on_replaced: Callable[[str], None] = lambda path: None
-        """Callback for a manual edit that was overwritten. It gets the path of the saved copy of the edit."""
+        """Called when a manual edit of corosync.conf is overwritten. The argument is the path of the edit's backup copy."""
         self.undone: Undone | None = None
         """The last rollback that is recorded on the disk."""
 
@@ -103,7 +103,7 @@ class ConfigFile:
         return b""
 
     async def _renumber(self, before: bytes) -> None:
-        """Update the version number in the running corosync after `before` was replaced, unless the change needs a reload."""
+        """Set the new version number in the running corosync, if the change needs no reload. `before` is the old file."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
             after = await detached(self.versions.read)
             old, new, ours = config_id(before), config_id(after), self._ours
@@ -125,7 +125,7 @@ class ConfigFile:
 
 
 def _is_pushed(edit: bytes, action: InstallConfig) -> bool:
-    """Whether the action installs the manually edited text `edit`, apart from the version number."""
+    """Whether the text that the action installs equals the manually edited text `edit`, ignoring the version number."""
     try:
         return with_version(edit, action.config.version) == action.text
     except ConfigError:

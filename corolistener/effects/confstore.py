@@ -3,8 +3,8 @@
 Replacement is atomic: after a crash, the file has either the complete old content or the complete new content. Every file is
 written under another name in the same directory, synced and renamed, and then the directory is synced. The old file is first
 copied to `corosync.conf.VERSION`, so the file is never absent. The last ten copies stay. A writer locks the directory, so the
-daemon and `config pull` never write at the same time. A temporary file found under the lock is left over from a crash and may
-be removed.
+daemon and `config pull` never write at the same time. Any temporary file that the lock holder finds is left over from a crash,
+and may be removed.
 
 Two more files may belong to a version: `.VERSION.edited` is a manual edit that was overwritten, and `.VERSION.undone` records
 why the version was rolled back.
@@ -38,7 +38,7 @@ LOCK_S = 2.0
 LOCK_RETRY_S = 0.02
 VERSION = re.compile("0|[1-9][0-9]{0,19}", re.ASCII)
 UNREADABLE = "unreadable"
-"""The suffix that a saved copy of corosync.conf gets in place of a version number if the file cannot be parsed."""
+"""The suffix for a saved corosync.conf that cannot be parsed. Other saved copies have their version number as suffix."""
 EDITED, UNDONE = "edited", "undone"
 
 
@@ -126,7 +126,7 @@ class Versions:
         return found
 
     def record(self, undone: Undone) -> None:
-        """Record a rollback. The record exists only as long as the saved copy of the rolled-back version.
+        """Record a rollback on disk. The record is deleted together with the saved copy of the rolled-back version.
 
         Raises EffectError if the record cannot be written.
         """
@@ -155,12 +155,12 @@ class Versions:
         return version
 
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
-        """Replace the file by `text`, whose id is `config`, if the text is a valid successor on node `me`.
+        """Validate `text` as the next corosync.conf of node `me`, and replace the file with it. `config` is the text's id.
 
         If the file already contains this text, the file is only synced. `force` accepts a lower version and another cluster's
-        file. A present file that cannot be parsed does not prevent the installation: it is kept as `.unreadable`. Returns facts
-        for the log entry; the fact EDITED is the path of the saved copy of a manual edit. Raises ConfigError if the text must
-        not be installed, EffectError if it cannot be written.
+        file. If the old file cannot be parsed, it is saved as `.unreadable` and replaced. Returns the fields for the log entry.
+        If a manual edit was overwritten, the field EDITED is the path of its backup. Raises ConfigError if the text must not be
+        installed, EffectError if it cannot be written.
         """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(self.path), 0, f"the text received is not that of version {config}")
@@ -179,7 +179,7 @@ class Versions:
                 raise ConfigError(str(self.path), 0, f"the text received has version {facts.config_version}")
             name = UNREADABLE if parsed is None else str(parsed.version)
             if parsed is not None and edited is not None and parsed.version <= edited:
-                name = f"{edited}.{EDITED}"  # another text already uses the version number of the edited file
+                name = f"{edited}.{EDITED}"  # avoid a name clash with the saved copy of an unedited version
             kept, self.in_force = _replace(target, current, name, text), text
         told = {
             "version": str(config.version),

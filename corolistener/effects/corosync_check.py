@@ -42,7 +42,7 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
 def worse(old: bytes, new: bytes) -> str:
     """Return the reason if corosync on this node would reject `new` but accept `old`, otherwise "". Blocks.
 
-    So a node does not block a change if its old file is rejected too, or if the test times out.
+    The result is also "" if corosync rejects both files, or if the test times out. These cases must not block a change.
     """
     why = objection(new)
     with contextlib.suppress(ConfigError):  # `old` cannot be parsed
@@ -51,9 +51,9 @@ def worse(old: bytes, new: bytes) -> str:
 
 
 def objection(text: bytes) -> str | None:
-    """Return why corosync would not start with this file here, "" if it would. Blocks. Raises ConfigError.
+    """Test whether corosync would start with this file on this node. Returns the error, or "". Blocks. Raises ConfigError.
 
-    None if corosync is not installed, or has not answered after LIMIT_S.
+    Returns None if corosync is not installed, or does not answer within LIMIT_S.
     """
     path = program()
     if path is None:

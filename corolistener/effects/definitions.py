@@ -1,8 +1,8 @@
-"""The definition store of this node: files DIRECTORY/VM/SHA256.xml, readable only by root because they may hold secrets.
+"""Stores VM definitions on this node as DIRECTORY/VM/SHA256.xml. Only root can read them, because they may hold secrets.
 
 Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. For each VM, the
-store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. `text` blocks: the hypervisor calls
-it in a thread.
+store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. The method `text` blocks, so the
+hypervisor calls it in a thread.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class Definitions:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
 
     def use(self, named: Iterable[tuple[VmName, str]]) -> None:
-        """Mark these definitions as the newest of their VMs. The ledger refers to them, so `_tidy` must not remove them."""
+        """Mark each of these definitions as the newest of its VM, so that `_tidy` keeps it. The ledger refers to them."""
         with contextlib.suppress(RuntimeError):  # the store is already closed
             self._thread.submit(self._touch, tuple(named))
 

@@ -2,7 +2,8 @@
 
 The programs follow the convention of fence-agents. They read options as lines `key=value` on stdin; one option is `action`.
 Exit status 0 is success. For `status`, 0 means on, 2 means off, and any other value means unknown. {node} and {name} in an
-option are replaced by the node's id and name. Options may be passwords, so they are only on stdin, and masked in output.
+option are replaced by the node's id and name. Options may contain passwords, so they are passed only on stdin, and are masked
+in the output.
 
 The result "off" is accepted only if all knet links to the node are down, because a connected link shows that the node still
 runs. knet detects a dead link by pings, so a link can appear connected for a moment after the power-off. The links are
@@ -117,8 +118,8 @@ class FenceAgents:
         """Power a node off. Returns DONE if an agent reports "off" and all links to the node are down.
 
         If configured, the node is then powered on again in the background. Cancelling a Fence action terminates the agent. The
-        node may already be off by then, so the CancelFence action that follows starts the configured power-on. If all agents
-        fail, raises EffectError with the error of each agent.
+        agent may already have powered the node off. So the following CancelFence action powers the node on, if that is
+        configured. If all agents fail, raises EffectError with the error of each agent.
         """
         node = action.node
         if isinstance(action, CancelFence):
@@ -209,7 +210,7 @@ class FenceAgents:
         raise EffectError("Fence", f"{agent.program} says that node {node} is off, but {why}")
 
     def _raise(self, agent: Agent, node: NodeId) -> None:
-        """Start to power on a node that was powered off. The node counts as fenced whether or not this works."""
+        """Begin powering on a fenced node. The node still counts as fenced, even if the power-on fails."""
 
         async def rise() -> None:
             try:
@@ -223,7 +224,7 @@ class FenceAgents:
         self._rising[node].add_done_callback(lambda _: self._rising.pop(node))
 
     async def _stay_down(self, node: NodeId) -> None:
-        """Cancel a power-on of the node that is in progress. Otherwise it could complete after the next power-off."""
+        """Cancel a running attempt to power the node on. Otherwise the attempt could complete after the next power-off."""
         if (task := self._rising.get(node)) is not None and task.cancel():
             self._tell("power-on-failed", {"node": str(node), "why": "given up"})
             await asyncio.wait((task,))

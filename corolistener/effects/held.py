@@ -1,8 +1,8 @@
-"""A file that lists the duties this node may hold, so that they can be released if the daemon dies (safety.md, rule 4).
+"""The file held.json lists what must be released if the daemon dies, such as the cloud IP and the service (safety.md, rule 4).
 
-The file does not record whether a duty is held, because releasing a duty that is not held succeeds at once. The file is in the
-run directory, so a restart of the machine removes it together with the duties. Reading the file requires no settings. A running
-daemon keeps the file locked, and removes it on a graceful leave.
+The file lists these duties even if the node does not hold them now, because an unnecessary release succeeds at once. The file
+is in the run directory, so it disappears at a reboot, which also releases all duties. Reading the file requires no settings. A
+running daemon keeps the file locked, and removes it on a graceful leave.
 """
 
 import fcntl
@@ -19,7 +19,7 @@ NAME = "held.json"
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The duties that a daemon may hold.
+    """The content of held.json: the data needed to release the cloud IP, the service and the database after a crash.
 
     - `address`, `prefix`, `device`: the cloud IP. Empty if no cloud IP is configured.
     - `invocation`: systemd's invocation id for this run of the daemon.
@@ -63,11 +63,11 @@ class Claim:
         os.ftruncate(self._descriptor, len(content))
 
     def drop(self) -> None:
-        """Remove the file, because this node no longer holds any duty."""
+        """Remove the file, because this node has nothing left to release."""
         self._path.unlink(missing_ok=True)
 
     def close(self) -> None:
-        """Unlock the file before the process ends. All duties stay held, and the file still lists them."""
+        """Unlock the file before the process exits. The file is kept, because nothing that it lists has been released."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None

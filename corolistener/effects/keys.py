@@ -1,4 +1,4 @@
-"""The key that the nodes share: how it is read, created, and copied from the cluster to a new node.
+"""Reads, creates and installs the secret key that all nodes share.
 
 The shared key is corolistener's own key (`corolistener config keygen`) if that file exists, otherwise corosync's authkey. The
 authkey is already the same on every node if corosync encrypts. Both are raw bytes. A key that other users can read or replace
@@ -63,7 +63,7 @@ def keygen(path: Path = OWN_KEY, force: bool = False) -> None:
 
 
 def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tuple[Path, ...]:
-    """Write the cluster's keys where this node looks for them. A different key that is already there is kept as `.old`.
+    """Install the cluster's keys on this node. A different key that is already there is kept as `.old`.
 
     Returns the paths written. Raises EffectError.
     """
@@ -103,7 +103,10 @@ def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
 
 
 def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
-    """Return a successor for each existing key: the key of an unfinished rotation, or a random key. Raises ConfigError."""
+    """Return a new key for each existing key. Raises ConfigError.
+
+    If a rotation is unfinished, its new key is reused. Otherwise the new key is random.
+    """
     load_keys(paths)
     present = [path for path in paths if path.exists()]
     return tuple(Key(role(path), offered(path) or secrets.token_bytes(KEY_BYTES[role(path)])) for path in present)

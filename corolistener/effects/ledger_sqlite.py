@@ -1,12 +1,13 @@
-"""The file with this node's replica of the ledger. Blocks: only the thread that owns the file may use it.
+"""Stores this node's replica of the ledger in an SQLite file. All calls block, and must come from the same thread.
 
 One table contains rows by kind and key, each with a checksum. The version is one of the rows and changes in the same
-transaction. After a power loss, the file contains everything that a `write` wrote, or nothing of it.
+transaction. Each `write` is atomic, even if the power fails.
 
 journal_mode WAL with synchronous FULL: a commit is one append to the log and one fsync, and is then durable. In SQLite's
 default mode, DELETE, the removal of the journal is the commit, and FULL does not sync the directory after it. A power loss soon
-afterwards can bring the journal back and undo an acknowledged commit. Only EXTRA avoids that, with four times as many syncs.
-locking_mode EXCLUSIVE: the only writer needs no shared memory, and no program that reads the file can block it.
+afterwards can bring the journal back and undo an acknowledged commit. In that mode, only synchronous EXTRA prevents this, and
+it needs four times as many syncs. locking_mode EXCLUSIVE: the only writer needs no shared memory, and no program that reads the
+file can block it.
 """
 
 import contextlib
@@ -106,7 +107,7 @@ class LedgerFile:
     def _recall_from_copy(self) -> LedgerRecalled:
         """Read the ledger from a temporary copy, because SQLite cannot read a WAL file without write access.
 
-        The database is closed first: copying closes a descriptor of the file, which drops its locks.
+        The database is closed first, because copying opens and closes the file, and that would drop SQLite's locks.
         """
         self.close()
         with tempfile.TemporaryDirectory() as scratch:
@@ -178,8 +179,8 @@ class LedgerFile:
     def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
         """Write the metadata table: the ledger versions that other nodes have reported, and the file's identity marks.
 
-        The marks are written only together with a whole ledger, or if the file is from an older corolistener and has no marks.
-        So a restored or cloned file remains suspect until the whole ledger has been fetched from the other nodes.
+        The marks reveal a restored or cloned file. They are updated only when the whole ledger is written, so such a file stays
+        untrusted until the ledger has been fetched from other nodes. A file from an older corolistener gets its marks at once.
         """
         db.execute(BESIDE)
         if action.whole or not _beside(db)[0].file:

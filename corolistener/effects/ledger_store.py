@@ -1,7 +1,7 @@
 """The effect of lane `store`: keeps this node's replica of the ledger on disk, where it survives a power loss.
 
-The calls run in a separate thread, one after the other. A disk that hangs must not stop the daemon, and a write that hung must
-not take effect after a later one. After a failure or a timeout, the whole ledger is written.
+The calls run in a separate thread, one after the other. So a hanging disk cannot block the daemon, and a delayed write cannot
+overwrite a newer write. After a failure or a timeout, the whole ledger is written.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ Aside = Callable[[Path, str], None]
 
 
 class Memory:
-    """The ledger in a directory. `aside` is called with the new path of each file that was set aside, and the reason."""
+    """Stores the ledger in a directory. If a file is set aside, the callback `aside` gets its new path and the reason."""
 
     def __init__(self, directory: str, aside: Aside) -> None:
         self._file, self._aside = LedgerFile(Path(directory)), aside

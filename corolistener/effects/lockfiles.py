@@ -1,13 +1,14 @@
-"""The effect of lane `lock`: lock files that allow VMmanager to start on this node, and signal that it was relocated here.
+"""The effect of lane `lock`: manages the lock files that allow VMmanager to start here, or show that it was relocated here.
 
-The directory is /tmp by default, so any user can create a file with the name of a lock before we do. A lock file is valid only
-if it is a regular file of ours whose content, a line of JSON, names this node and this boot. This node's older locks are
-removed. Any other file is renamed to `NAME.aside-N`, never followed, opened or removed: an administrator may want to see it.
+The directory is /tmp by default, so any user can create a file with the name of a lock before we do. A valid lock file is a
+regular file that our user owns. It contains one line of JSON with this node's id and the current boot id. This node's older
+locks are removed. Any other file is renamed to `NAME.aside-N`, because an administrator may want to inspect it. Such a file is
+never opened or removed, and links are not followed.
 
 Nothing is synced to the disk, because a lock is valid only in this boot and must not survive a crash.
 
-The calls run in a separate thread, one after the other. A disk that hangs must not stop the daemon, and a call that hung must
-not take effect after a later one.
+The calls run in a separate thread, one after the other. So a hanging disk cannot block the daemon, and a delayed call cannot
+undo a newer call.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ Facts = tuple[tuple[str, str], ...]
 
 
 class LockFiles:
-    """The lock files of one node in one boot. `cleared` lists the stale files that `open` removed, as facts for a log entry."""
+    """Manages this node's lock files. `cleared` lists the stale files that `open` removed, as fields for a log entry."""
 
     def __init__(self, directory: str, node: int, boot: str) -> None:
         self._directory, self._node, self._boot = directory, node, boot
@@ -141,7 +142,7 @@ def _create(path: str, content: bytes) -> Facts:
 
 
 def _owner(path: str) -> tuple[int, str] | None:
-    """The node and boot id in a lock file, None if there is no lock file of ours."""
+    """Return the node id and boot id from a lock file. Returns None if the file is missing or was not written by us."""
     try:
         if not _is_ours(os.lstat(path)):  # check before opening: opening a device node can already have an effect
             return None

@@ -1,4 +1,4 @@
-"""The list of managed VMs and disks for libvirt's hook (vmmgr_hooks/libvirt/qemu), which needs it even if no daemon runs. A
+"""Writes the list of managed VMs and disks. libvirt's hook (vmmgr_hooks/libvirt/qemu) reads it even if no daemon runs. A
 superfluous line only causes an unnecessary request to the daemon. A missing line lets a VM start without a check."""
 
 from collections.abc import Iterable

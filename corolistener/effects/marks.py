@@ -1,4 +1,4 @@
-"""Detects a ledger file that was restored or cloned, so that it is not mistaken for the file that was written last.
+"""Detects a ledger file that was restored or cloned. Such a file may be outdated, and must not be trusted.
 
 | event | detected by |
 |---|---|
@@ -7,9 +7,9 @@
 | the disk is copied to another machine | machine-id, and the machine's own UUID |
 | the whole disk is reset (snapshot of a virtual machine) | the versions recorded by other nodes (core/ledger/witnesses) |
 
-The counter is the newest version written, in a separate file beside the state directory. It is written after each commit and
-not synced. After a power loss, the counter can be older than the ledger, but never newer. So only a newer counter proves that
-the ledger was restored.
+The counter is a separate file beside the state directory, and records the newest ledger version. It is written after each
+commit and not synced. After a power loss, the counter can be older than the ledger, but never newer. So only a newer counter
+proves that the ledger was restored.
 """
 
 import contextlib
@@ -80,7 +80,7 @@ def decode(text: str) -> Marks:
 
 
 def difference(was: Marks, now: Marks) -> str:
-    """Compare stored and current marks. Returns why the file cannot be the last written ledger, or '' if the marks match."""
+    """Compare the stored and the current identity of a ledger file. Returns '' if they match, otherwise the difference."""
     if was.machine and now.machine and was.machine != now.machine:
         return "it was written on another machine"
     if was.file != now.file:

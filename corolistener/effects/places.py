@@ -1,7 +1,8 @@
-"""Checks the paths that the daemon writes to: other users must not own them, put files into them, or replace them.
+"""Checks the paths that the daemon writes to: other users must not be able to write to them or replace them.
 
-A user who plants a symbolic link, a pipe or a hard link under a name that root writes to can make root write elsewhere, wait,
-or disclose secrets. Every path is therefore checked when a daemon starts, as slave or as master, and by `corolistener check`.
+An attacker could otherwise put a symbolic link, a pipe or a hard link at such a path. The daemon, which runs as root, could
+then overwrite another file, hang, or disclose secrets. Every path is therefore checked when a daemon starts, as slave or as
+master, and by `corolistener check`.
 """
 
 import os
@@ -31,10 +32,11 @@ LISTED = 5
 
 
 def prepare_state(directory: str) -> str | None:
-    """Create the state directory, private to its owner. Returns what was corrected, if anything. Blocks.
+    """Create the state directory, private to its owner. Returns a message if its mode was corrected. Blocks.
 
     If other users can only read the directory, its mode is corrected. If other users can write to the directory, it is
-    rejected, because it could contain planted files. Raises ConfigError, MissingError if the directory cannot be created now.
+    rejected, because it could contain planted files. Raises ConfigError in that case, and MissingError if the directory cannot
+    be created.
     """
     path = Path(directory)
     trust.require(path)
@@ -109,7 +111,7 @@ def stranger(path: Path) -> str | None:
 
 
 def judged(look: os.stat_result, path: Path) -> str | None:
-    """Like `stranger`, for a given `lstat` result. Hard links are refused: our locks, logs and ledgers have only one name."""
+    """Like `stranger`, but checks a given `lstat` result. Rejects hard links, because our own files never have any."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")
         return f"there is {kind} in its place, owned by {trust.user(look.st_uid)}: remove {path}"

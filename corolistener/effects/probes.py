@@ -27,7 +27,7 @@ class Needs:
     """The directories, device and programs that a master needs on this node. `device` is '' if no cloud IP is configured."""
 
     directories: tuple[tuple[str, str], ...]
-    """The purpose and path of each directory."""
+    """The purpose and path of each directory in which a master creates files."""
     device: str = ""
     programs: tuple[str, ...] = ()
     unit: str = ""

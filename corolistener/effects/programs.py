@@ -1,6 +1,6 @@
 """Runs programs for effects (hooks, fence agents), reads their stderr, and terminates them with their child processes.
 
-A program runs in its own session, without terminal, without our descriptors, in an otherwise clean environment, and without our
+A program runs in its own session, with a minimal environment and no terminal. It inherits neither our file descriptors nor our
 protection from the OOM killer. Its stdout is discarded. The program must exit, but may leave background processes running. If
 the calling task is cancelled, the program's process group gets SIGTERM, and SIGKILL after GRACE_S.
 """
@@ -86,7 +86,7 @@ class Programs:
 
 
 def remedy(error: OSError, table: str) -> str:
-    """Why a program cannot be run, with a remedy. `table` is the section of the settings that names the program."""
+    """Explain why a program cannot be run, with a remedy. `table` is the section of the settings that names the program."""
     known = REMEDIES.get(error.errno or 0)
     if known is None:
         return f"cannot be run: {error.strerror}"
@@ -220,7 +220,7 @@ async def _outlast(task: "asyncio.Task[Program]") -> None:
         except asyncio.CancelledError:
             pass
     if not task.cancelled():
-        task.exception()  # keep asyncio from logging a failed start, because the caller was cancelled
+        task.exception()  # the caller was cancelled, so ignore any error; asyncio would otherwise log it
 
 
 @contextmanager

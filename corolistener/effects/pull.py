@@ -1,13 +1,13 @@
 """`config pull`: fetches the newest corosync.conf from the other nodes before corosync starts. The protocol: wire/pull.
 
-A returning node queries every other node in its own file, on all ring addresses at once. It takes the highest version from a
-node with the shared key. If no node answers in time, corosync starts with the present file: when all nodes start together, it
-is normal that there is no cluster yet.
+A returning node queries every other node in its own file, on all ring addresses at once. It takes the highest version among the
+answers that are authenticated with the shared key. If no node answers in time, corosync starts with the present file: when all
+nodes start together, it is normal that there is no cluster yet.
 
-A new node has neither file nor key. It asks one member (`--from`). Either an administrator copied the key to it, or it has a
-token that `corolistener node add` printed on that member; with a token, the member sends the keys, but only once. The token
-proves that the operator wants this machine to join. So any earlier file, such as the distribution's default, is saved as an old
-version and replaced, even if it belongs to another cluster.
+A new node has neither file nor key. It asks one member (`--from`). To authenticate, the new node needs either a copy of the key
+or a token that `corolistener node add` printed on that member. If a token is used, the member sends the keys, but only once.
+The token proves that the operator wants this machine to join. So any earlier file, such as the distribution's default, is saved
+as an old version and replaced, even if it belongs to another cluster.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ TIMEOUT_S = 5.0
 DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
-"""The failure reason if the connection closed without a reply. A requested change of the nodelist may still have been made."""
+"""The error if the connection closes without a reply. The other node may still have made a requested change to the nodelist."""
 
 
 class Pulled(Enum):
@@ -190,7 +190,7 @@ def pull(wanted: Pull) -> PullResult:
 
 
 def compare(wanted: Pull) -> PullResult:
-    """Query the other nodes like `pull`, but install nothing. `chosen` is their file if it is newer than the local file.
+    """Query the other nodes like `pull`, but install nothing. The result's `chosen` is set if a node has a newer file.
 
     Raises ConfigError if the local file or key is unusable, and RequestRefused if the token is invalid.
     """
@@ -205,8 +205,8 @@ def compare(wanted: Pull) -> PullResult:
 def ask_removal(wanted: Pull, me: NodeId) -> None:
     """Ask a member to remove this node from the nodelist.
 
-    The request goes to `wanted.source` if set, otherwise to each other node in turn until a request succeeds. A request with a
-    token can only remove a node that was added to the nodelist by its own join request.
+    The request goes to `wanted.source` if set, otherwise to each other node in turn until a request succeeds. If the request is
+    authenticated with a token, it can remove only a node that added itself with a join request.
 
     Raises RequestRefused with the reasons of all failures, or ConfigError if the local file or key is unusable.
     """
@@ -310,7 +310,7 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 async def _exchange(address: str, asker: Asker) -> Answered:
     try:
-        async with asyncio.timeout(TIMEOUT_S):  # connect quickly, even if the overall timeout is long enough to add a node
+        async with asyncio.timeout(TIMEOUT_S):  # connecting has a short timeout, even if the whole request has a long one
             reader, writer = await _connected(address, asker.port)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
@@ -351,9 +351,10 @@ async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 def _ahead(theirs: float, asked: float, answered: float) -> float:
-    """Return the minimum offset in seconds of a remote clock that was read between our times `asked` and `answered`.
+    """Return a remote clock's minimum offset from our clock, in seconds.
 
-    The offset is positive if that clock is ahead, negative if it is behind, and 0 if the clocks may be equal.
+    The remote clock was read between the local times `asked` and `answered`. The offset is positive if the remote clock is
+    ahead, negative if it is behind, and 0 if the clocks may be equal.
     """
     return max(0.0, theirs - answered) + min(0.0, theirs - asked)
 
@@ -436,7 +437,10 @@ def _beside(path: Path) -> Path:
 
 
 def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
-    """Return the answer with the highest version, and warnings. Ties go to the most common content, then the lowest node id."""
+    """Return the answer with the highest version, and a list of warnings.
+
+    If several answers have that version, the most common content wins, and then the lowest node id.
+    """
     version = max(answer.id.version for answer in answers)
     newest = [answer for answer in answers if answer.id.version == version]
     counts = Counter(answer.id for answer in newest)

@@ -1,8 +1,8 @@
 """Answers `config pull`: a TCP server on this node's ring addresses. The protocol and its security: wire/pull.
 
 Any host on the network may connect. An unknown client can use only a limited number of bytes, a limited time, and one of
-CLIENTS_MOST connection slots. If all are taken, the oldest connection is closed for the new one, because an honest client needs
-its slot only for milliseconds. An error on a connection ends only that connection.
+CLIENTS_MOST connection slots. If all slots are taken, a new connection replaces the oldest connection, because a legitimate
+client needs its slot only for milliseconds. An error on a connection ends only that connection.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ ADMIT_S = 90.0
 """Timeout of an exchange that changes the nodelist or the keys. It is long, because joining nodes are added one at a time."""
 TOKEN_S = 3600
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
-"""linux/in.h, linux/in6.h: listen on an address that no interface has yet."""
+"""Socket options (linux/in.h, linux/in6.h) that allow listening on an address that no interface has yet."""
 
 
 def boottime_s() -> float:
@@ -135,7 +135,7 @@ class PullServer:
         callback also adds the machine to the nodelist."""
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
         """Callback that removes a departed node from the nodelist, or raises RequestRefused. If the second argument is True,
-        only a node that `admit` has added can be removed."""
+        the callback removes the node only if the `admit` callback added it earlier."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
         self._events, self._keyring = events, keyring
@@ -262,7 +262,7 @@ class PullServer:
         finally:
             self._keys = self._keyring.keys
         if rotation.step is wire.Step.RETIRE:
-            self.tokens.revoke()  # the holder of an earlier token could otherwise fetch the new key
+            self.tokens.revoke()  # otherwise an old token could be used to fetch the new key
 
     def _file(self) -> wire.File:
         try:

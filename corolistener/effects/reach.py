@@ -30,7 +30,7 @@ class Reached(Enum):
 
 
 def reach(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
-    """Connect to all ports in parallel. The result is SILENT after a timeout, or an error from a router or firewall."""
+    """Connect to all ports in parallel. A port is SILENT if the attempt times out, or a router or firewall reports an error."""
 
     async def all_of_them() -> dict[Place, Reached]:
         wanted = tuple(places)

@@ -21,7 +21,7 @@ PROXMOX = Path("/etc/pve/ha/resources.cfg")
 
 
 class Rival(NamedTuple):
-    """Another program that manages VMs. `mend` explains how to take the VMs out of that program's control while they run."""
+    """Another program that manages VMs. `mend` explains how to end that program's control without stopping the VMs."""
 
     name: str
     vms: tuple[str, ...]

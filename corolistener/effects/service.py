@@ -1,8 +1,9 @@
-"""The effect of lane `service`: controls the manager that runs only on the master. It uses hooks that can be replaced.
+"""The effect of lane `service`: starts and stops the service (VMmanager) on the master, through replaceable hook scripts.
 
-The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets the facts as JSON on stdin, and
-as text in COROLISTENER_* variables of an otherwise clean environment. Exit status 0 means done, and 75 means try again later.
-Any other status is a failure, and the last line on stderr gives the reason. effects/programs runs and kills hooks.
+The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets its parameters as JSON on
+stdin, and also in COROLISTENER_* environment variables. The rest of its environment is minimal. Exit status 0 means done, and
+75 means try again later. Any other status is a failure, and the last line on stderr gives the reason. effects/programs runs and
+kills hooks.
 """
 
 import asyncio
@@ -67,9 +68,9 @@ class Service:
 
     For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait.
 
-    - `mark`: the run directory. In the environment, it identifies the hooks and all processes that they start.
-    - `database`: the facts for the hook that controls the service's PostgreSQL server, including the path of that hook
-      (`database_hook`). Empty if the service has no such server.
+    - `mark`: the path of the run directory. It is set as an environment variable to identify the hooks and their children.
+    - `database`: the parameters and the path of the hook that controls the service's PostgreSQL server (`database_hook`). Empty
+      if the service has no such server.
     - `facts`: values from the settings that are passed to every hook.
     - `say`: writes a log entry, given the log code and the fields as keyword arguments.
     """
@@ -97,7 +98,10 @@ class Service:
         self._failed.clear()
 
     def problems(self) -> tuple[str, ...]:
-        """Return the recent failures of `follow` and `promote`. With such failures this database should not become primary."""
+        """Return the recent failures of the database hook's `follow` and `promote` commands.
+
+        If there are any, this node's database should not become the primary.
+        """
         return tuple(why for at, why in self._failed.values() if time.monotonic() < at + UNFIT_S)
 
     async def open(self) -> None:
@@ -117,7 +121,7 @@ class Service:
         return outcome
 
     def started(self) -> bool:
-        """Return whether any daemon has started the service since boot, without a successful stop afterwards."""
+        """Return whether the service was started since boot, by any daemon, and has not been stopped successfully since."""
         return self._started is not None and os.path.exists(self._started)
 
     def _record(self, started: bool) -> None:

@@ -22,7 +22,7 @@ def owning(directory: str) -> Iterator[None]:
     The directory itself is locked, because a lock file could not be created on a full or read-only disk.
     """
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError):  # a file system without locks must not keep the node out of the cluster
+        with contextlib.suppress(OSError):  # continue without a lock if the file system does not support locks
             _lock(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)
         yield
 

@@ -1,11 +1,10 @@
 """Checks whether only root, or the user that runs this program, can change a file or directory.
 
 The daemon reads settings and runs hooks and agents as root, so a user who can change or replace one of them can become root. A
-path is trusted if every part of it is trusted: each directory from / on, each symbolic link, the file.
+path is trusted if all its components are trusted: every directory starting at /, every symbolic link, and the file itself.
 
-Programs are checked when the settings are read, at start and at a reload, and not before each call. This is sufficient, because
-only root can change a trusted path later. It also ensures that an administrator's wrong chmod cannot prevent a stop of the
-service.
+Programs are checked only when the settings are loaded or reloaded, not before each call. This is sufficient, because only root
+can change a trusted path later. It also ensures that an administrator's wrong chmod cannot prevent a stop of the service.
 """
 
 import errno
@@ -29,7 +28,7 @@ SHEBANG_MOST = 256
 
 
 def objection(path: str | Path) -> str | None:
-    """Why `path` is not trusted, with a remedy; None if it is trusted, or if nothing is there. Blocks.
+    """Explain why `path` is not trusted, and how to fix that. Returns None if it is trusted or does not exist. Blocks.
 
     A missing file in a trusted directory is trusted, because only root can create it.
     """

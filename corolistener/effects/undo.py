@@ -11,7 +11,7 @@ MOST = 1 << 20
 
 
 def restorer(path: Path) -> Callable[[], None]:
-    """Save the current state of a file, which may be missing, and return a function that restores this state.
+    """Save a file's current state (or its absence), and return a function that restores this state.
 
     That function also removes new copies of the file (NAME.old, NAME.1) and new empty parent directories.
     Both functions raise EffectError.

@@ -13,12 +13,12 @@ SYSTEMD = Path("/run/systemd/system")
 """This directory exists if systemd runs."""
 UNITS = ("corosync.service", "corolistener.service")
 DAEMON = UNITS[1:]
-"""The unit of the daemon alone, for commands that must not touch corosync."""
+"""Only the daemon's systemd unit, for commands that must not affect corosync."""
 ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
 LEAVE_S = 400.0
-"""Timeout of systemctl for a stop that moves VMs off: longer than TimeoutStopSec= of the daemon's unit."""
+"""Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the unit's TimeoutStopSec=."""
 
 
 def systemd() -> bool:
@@ -59,7 +59,10 @@ def restart_running(*units: str) -> None:
 
 
 def add_socket(service: str, socket: str) -> None:
-    """Enable an additional socket of a service, and restart the service. On failure, undoes this and raises EffectError."""
+    """Enable an additional socket of a service, and restart the service.
+
+    On failure, disables the socket again and raises EffectError.
+    """
     # systemd does not start a socket while its service runs. Stopping the service first is unreliable, because any client
     # activates the service again. So a single systemd job must start both units.
     _must("enable", "--no-reload", socket)
@@ -128,7 +131,7 @@ def leave() -> None:
 
 
 def stop_soon() -> None:
-    """Stop both units, and return before they have stopped, so that the daemon can call this. Raises EffectError."""
+    """Ask systemd to stop corosync and the daemon. Does not wait, so the daemon itself can call this. Raises EffectError."""
     _must("stop", "--no-block", *UNITS)
 
 
@@ -146,7 +149,7 @@ def stop_corosync() -> None:
 
 
 def start_corosync() -> None:
-    """Start corosync without waiting, because its startup first pulls the newest corosync.conf. Raises EffectError."""
+    """Start corosync, but do not wait for it, because the unit first fetches the newest corosync.conf. Raises EffectError."""
     _must(ALONE, "start", "--no-block", UNITS[0])
 
 

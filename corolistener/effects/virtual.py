@@ -1,7 +1,7 @@
-"""Detects setups in which a watchdog may stop together with its machine: a software watchdog, or a virtual machine.
+"""Detects setups in which the watchdog may fail to reset a frozen node: a software watchdog, or a node that is itself a VM.
 
-A software watchdog is a timer of the kernel: it does not fire if the kernel hangs. A suspended virtual machine stops with all
-its devices. Later it continues as if no time had passed, and its VMs run again under an expired lease.
+A software watchdog is a timer of the kernel: it does not fire if the kernel hangs. If a virtual node is suspended, its watchdog
+stops too. The node later continues as if no time had passed, so its guest VMs run again although its lease has expired.
 """
 
 import contextlib

@@ -1,12 +1,13 @@
 """The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
 
-- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the other nodes rely on the reset
-  that the core has promised. If this process ends without disarming (an error, SIGKILL, a restart), the watchdog keeps running.
+- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the other nodes rely on this node
+  being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a restart), the watchdog
+  keeps running.
 - Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although the VMs are no
   longer managed. So systemd holds the descriptor during a restart, and the new process takes it over without a feed.
 - A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
   the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
-  queued feed would happen later than permitted.
+  queued feed could happen too late and postpone a required reset.
 """
 
 import asyncio
@@ -58,7 +59,7 @@ class Device(Protocol):
     """A watchdog device. Every call may block, is made from one thread, and raises EffectError with a remedy."""
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
-        """Arm the device, with this timeout if possible. Or take over the descriptor `kept`, without feeding.
+        """Arm the device, with this timeout if possible. If `kept` is given, take over that descriptor without feeding instead.
 
         If the device would stop when this process exits, the device is disarmed and rejected.
         """
@@ -76,8 +77,8 @@ class Device(Protocol):
 class Watchdog:
     """This machine's watchdog, if the machine has one.
 
-    - `longer_than_ms`: the maximum duration of a daemon restart. The watchdog's timeout must be longer. Otherwise a newly armed
-      watchdog is stopped and released, if it can be stopped.
+    - `longer_than_ms`: the maximum duration of a daemon restart. The watchdog's timeout must be longer. If the timeout is too
+      short, a newly armed watchdog is stopped again (if possible) and is not used.
     - `kept`: the file descriptor that an earlier process left.
     - `keep`: stores a descriptor for the next process, and returns False if it was not stored. Can block briefly.
     - `forget`: removes the stored descriptor. Can block briefly.
@@ -103,7 +104,7 @@ class Watchdog:
         self.found: Facts = ()
 
     async def open(self) -> int:
-        """Arm the watchdog, or take over an armed one. Returns the timeout in ms that was read back, 0 without a watchdog.
+        """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
 
         An armed watchdog is taken over in every mode: the other nodes rely on it, and only DisarmWatchdog may stop it. Raises
         EffectError if a watchdog is required and there is none.
@@ -181,7 +182,7 @@ class Watchdog:
 
 
 def _go_before_others() -> None:
-    with contextlib.suppress(OSError):  # if real-time priority is denied, the event loop fails to get it too and logs that
+    with contextlib.suppress(OSError):  # the event loop requests the same priority, and logs the error if it is denied
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
 
 

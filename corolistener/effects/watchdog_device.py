@@ -86,7 +86,7 @@ class DeviceFile:
                 why = f"{self._path} cannot be stopped (nowayout): the machine will be reset"
                 raise EffectError("stop", why) from error
             if error.errno not in UNKNOWN:
-                # Only an unsupported ioctl is tolerated, because the magic close in `release` stops such a device.
+                # Ignore only the error for an unsupported ioctl. `release` stops such a device with the magic close.
                 raise self._refusal("stop", error) from error
 
     def release(self) -> None:

@@ -1,4 +1,7 @@
-"""Announces an address at once, and twice more for machines that missed the first frame (behaviour, "Becoming master", 1)."""
+"""Announces an IP address on the network three times, because some machines may miss the first frame.
+
+See behaviour, "Becoming master", step 1.
+"""
 
 import asyncio
 from collections.abc import Callable

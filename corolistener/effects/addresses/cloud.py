@@ -42,8 +42,8 @@ class Addresses:
     - `observe`: the callback for events. It can receive DeviceCame and AddressAppeared at any time, and AddressConflict and
       AddressGone only while the address is held. AddressGone is reported once, and the address then no longer counts as held.
 
-    An address that `present` found is held and watched only after the next HoldAddress. A held address is kept after the node's
-    own addresses in the kernel's order (see `order`).
+    If `present` finds the address already on a device, the address counts as held only after the next HoldAddress. In the
+    kernel's address list, a held address always comes after the node's own addresses (see `order`).
     """
 
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
@@ -185,7 +185,7 @@ class Addresses:
                 self._observe(AddressAppeared(link.name, each.prefix))
 
     def _look_after(self, held: CloudAddress, link: Link | None) -> None:
-        """Keep the held address after the node's own addresses in the kernel's list, or report that it has disappeared."""
+        """Make sure that the cloud IP is listed after the node's own addresses. Report AddressGone if it has disappeared."""
         ip = ip_address(held.ip)
         if link and self._links.prefixes(link, ip):
             with contextlib.suppress(OSError):  # if adding fails, the address is reported as gone below

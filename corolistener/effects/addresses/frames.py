@@ -1,9 +1,9 @@
 """Builds Ethernet frames that announce or query an address, and kernel filters for such frames from other machines. No I/O.
 
-An IPv4 announcement is a broadcast ARP request whose sender and target are the address itself (RFC 5227, 2.3 and 3). Every
-stack must process requests, but protections against cache poisoning often drop unsolicited replies. Linux accepts a request
-even within the second in which it ignores other changes of an entry. Switches learn from the source of any frame. A request has
-another advantage: another holder of the address answers it, and so reveals itself.
+An IPv4 announcement is a broadcast ARP request whose sender and target are the address itself (RFC 5227, 2.3 and 3). Every IP
+stack must process requests, but protections against cache poisoning often drop unsolicited replies. Linux ignores most changes
+to an ARP entry for one second after an update, but accepts such a request. Switches learn from the source of any frame. A
+request has another advantage: if a second machine has the address, that machine replies, and we detect the conflict.
 
 An IPv6 announcement is an unsolicited neighbour advertisement to all nodes, with the override flag (RFC 4861, 7.2.6).
 
@@ -50,7 +50,7 @@ def question(ip: Ip, mac: bytes) -> bytes:
 
 
 def speaker(frame: bytes) -> bytes:
-    """The MAC (6 bytes) that claims the address in a frame that the filter `foreign` accepted."""
+    """Return the MAC (6 bytes) of the machine that claims the IP address. The frame must have passed the filter `foreign`."""
     return frame[22:28] if frame[12:14] == struct.pack("!H", ETHERTYPE_ARP) else frame[6:12]
 
 

@@ -1,4 +1,4 @@
-"""Devices and their addresses as the kernel last reported them, and the two requests that change an address.
+"""Caches the network devices and addresses that the kernel reports, and adds or removes addresses.
 
 Notifications have their own socket. On a shared socket, another program's notification with our sequence number could be
 mistaken for our answer. Reading never waits, so a caller that needs the newest state calls `read` first. The kernel queues the
@@ -94,7 +94,7 @@ class Links:
         return {each for each in self._addresses if each.raw == ip.packed}
 
     def misplaced(self, link: Link, ip: Ip, prefix: int) -> bool:
-        """Whether the cloud IP must be added again, because the node's own addresses have changed (see `order`)."""
+        """Whether the cloud IP must be re-added to restore its order after the node's own addresses (see `order`)."""
         return order.misplaced(self._addresses, _plain(link, ip, prefix))
 
     def place(self, link: Link, ip: Ip, prefix: int) -> bool:

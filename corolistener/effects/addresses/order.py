@@ -21,7 +21,7 @@ IPV4_BYTES, ALONE = 4, 32
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """An address on the device `index`. The same `raw` can be on a device several times, with different prefix lengths.
+    """An IP address (`raw`) on the device `index`. A device can have the same address with several prefix lengths.
 
     `peer`: the other end of a point-to-point address. In that case `peer` determines the subnet. For other
     addresses, `peer` equals `raw`.
@@ -82,7 +82,7 @@ def served(there: Addresses, cloud: Address) -> bool:
 
 
 def misplaced(there: Addresses, cloud: Address) -> bool:
-    """Whether the cloud IP must be added again, because its position, prefix length or flags on the device may cause harm."""
+    """Whether the cloud IP must be re-added, because its position, prefix length or flags on the device are wrong."""
     ours = {each: traits for each, traits in there.items() if (each.index, each.raw) == (cloud.index, cloud.raw)}
     if not ours or len(cloud.raw) != IPV4_BYTES:
         return any(traits.flags & DUPLICATE for traits in ours.values())
@@ -93,7 +93,7 @@ def misplaced(there: Addresses, cloud: Address) -> bool:
 
 
 def _wrong_prefix(there: Addresses, cloud: Address, ours: Addresses) -> bool:
-    """Whether the prefix length of the cloud IP may cause harm. `ours` contains the cloud IP's entries on the device."""
+    """Whether the cloud IP has the wrong prefix length. `ours` contains the cloud IP's entries on the device."""
     if all(each.prefix == ALONE for each in ours):
         return prefix(there, cloud) != ALONE
     routed = [each for each, traits in ours.items() if not traits.flags & SECONDARY and each.prefix != ALONE]

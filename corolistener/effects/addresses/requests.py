@@ -3,10 +3,10 @@
 We do not use pyroute2 here. A request with pyroute2 took 2 to 6 ms after the process had been idle for half a second, mostly
 because of cold CPU caches. The daemon is idle like that before every takeover. This module needs two system calls.
 
-The kernel carries a request out and queues its answer before send() returns, so nothing here waits for an answer. If the answer
-is not there by then, it was lost, and reading it fails (ENOBUFS or EAGAIN). send() itself may wait for the kernel's lock on the
-network configuration: 0.02 ms as a rule, at most 3 ms while 300 devices were being deleted. No socket timeout limits this wait,
-which is the same for every program.
+The kernel carries a request out and queues its answer before send() returns, so nothing here waits for an answer. A missing
+answer has been lost, and reading it fails (ENOBUFS or EAGAIN). send() itself may wait for the kernel's lock on the network
+configuration: usually for 0.02 ms. We measured at most 3 ms, while 300 devices were being deleted. Every program has this wait,
+and no socket timeout limits it.
 """
 
 import os
@@ -53,9 +53,9 @@ def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: byte
 
     `peer`: the other end, if the address is point-to-point.
 
-    An IPv6 address is added without duplicate address detection, which would make it unusable for a second. The address is also
-    marked as deprecated, so that the node's own connections do not use it as their source. Such connections would break when
-    the address moves. An IPv4 address is not used as source either, unless its mask makes it the first of its subnet.
+    For IPv6, duplicate address detection is skipped, because it would make the address unusable for a second. The address is
+    also marked as deprecated, so that the node's own connections do not use it as their source. Such connections would break
+    when the address moves. An IPv4 address is used as a source only if it is the first address in its subnet.
     """
     family, flags = (socket.AF_INET, 0) if ip.version == 4 else (socket.AF_INET6, NODAD)
     body = (

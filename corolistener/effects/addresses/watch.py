@@ -83,7 +83,7 @@ class Watch:
 
     def _heard(self, frame: bytes) -> None:
         mac = frames.speaker(frame)
-        # A frame with our own MAC is not a conflict: every local device on the segment answers for all local addresses.
+        # A frame from one of our own MACs is not a conflict: Linux answers for a local address on all of its devices.
         if self._ip is None or self._ours(mac):
             return
         self._listeners[ethertype(self._ip)].deafen()

@@ -1,8 +1,8 @@
-"""The packet sockets: one to send, and one to receive for each protocol.
+"""The packet sockets: one for sending, and one per protocol for receiving.
 
-They are opened once, at start. Binding a socket to a protocol takes the kernel 8 ms and closing it 16 ms (a grace period),
-which is too slow for a takeover. The sending socket is never bound, so it avoids this cost. A receiving socket receives from
-all devices and its filter selects one, so a device that appears later needs no binding either.
+They are opened once, at start. The kernel needs 8 ms to bind a socket to a protocol, and 16 ms to close the socket. That is too
+slow for a takeover. The sending socket is never bound, so it avoids this cost. A receiving socket listens on all devices, and
+its filter selects the device. So no new binding is needed when a device appears later.
 """
 
 import asyncio

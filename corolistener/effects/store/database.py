@@ -29,7 +29,8 @@ class Database:
     """A database of events.
 
     - `place`: the path of an SQLite file, or the URL of a PostgreSQL database.
-    - `spool`: True if this database only buffers events for another database. The tables of periods are then not updated.
+    - `spool`: True if this database only buffers events for another database. The state history tables (see `periods`) are then
+      not updated.
     """
 
     def __init__(self, place: str, limits: Limits, spool: bool = False) -> None:

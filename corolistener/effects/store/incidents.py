@@ -1,8 +1,9 @@
 """Groups the events of all nodes into incidents. Pure functions. daemon/chronicle writes the start and end events.
 
 No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are aligned by events that corosync
-delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a partition share no such event. Their
-clocks are aligned by the last message that they received from each other, which is accurate to one heartbeat.
+delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a network partition have no such event
+in common. Their clocks are aligned by the last message that they exchanged. This alignment is accurate to one heartbeat
+interval.
 """
 
 from collections import defaultdict, deque
@@ -28,7 +29,7 @@ CAUSES = {
     "config-stored": ("config-offered", "sha"),
     "config-committed": ("config-offered", "sha"),
 }
-"""Maps an event code to the code of its cause on another node, and to the fields that must be equal in both events."""
+"""Maps an event code to the code of the event that causes it on another node. The listed fields must match in both events."""
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
 Boot = tuple[int, str]
@@ -50,7 +51,7 @@ class Incident:
 
     @property
     def began(self) -> datetime:
-        """The time of the last message from the lost nodes, by the wall clock of the node that reported the first loss."""
+        """The time at which the lost nodes were last heard. Uses the wall clock of the node that reported the first loss."""
         return self.losses[0]["time"] - timedelta(milliseconds=int(self.losses[0]["fields"]["silent_ms"]))
 
     @property
@@ -59,7 +60,7 @@ class Incident:
 
     @property
     def witnesses(self) -> list[Row]:
-        """The LOSS events of a single reporting node per failure.
+        """The LOSS events without duplicates: if several nodes reported a failure, only one node's events are kept.
 
         A node that kept its lease is preferred. Otherwise the first reporting node in `losses` is used.
         """
@@ -133,10 +134,11 @@ def incidents(marks: Sequence[Row]) -> list[Incident]:
 
 
 def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
-    """Select the OVER events that end an incident: all from the earliest view in `ends`, and all from that view's master.
+    """Select the OVER events that mark the end of an incident.
 
-    Other events are ignored, because a node that was away reports the end much later. Returns [] while the master is in
-    `awaited` and has not reported the end, because its service may not run yet.
+    An event is selected if it belongs to the earliest view in `ends`, or if that view's master wrote it. Other events are
+    ignored, because an absent node reports the end much later. Returns [] if the master is in `awaited` and has not reported
+    the end yet, because the service may still be down.
     """
     if not ends:
         return []
@@ -148,8 +150,11 @@ def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
 
 
 def timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
-    """Return the events of an incident, each cause before its effects. If the incident has no end, the list stops at the next
-    incident, `until`. Events of a boot are omitted if its clock cannot be aligned with the other clocks."""
+    """Return the events of an incident, ordered so that each cause comes before its effects.
+
+    If the incident has no end, the list stops at the next incident, `until`. Each boot of a node has its own clock. Events are
+    omitted if their clock cannot be aligned with the other clocks.
+    """
     limits = incident.ends or (until.losses[:1] if until is not None else [])
     rows = {(each["process"], each["number"]): each for each in (*events, *incident.losses, *limits)}
     boots = defaultdict[Boot, list[Row]](list)
@@ -168,7 +173,7 @@ def _boot(row: Row) -> Boot:
 
 
 def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
-    """Return the start time of the incident on the monotonic clock of each node's boot."""
+    """Return the incident's start time on each monotonic clock. There is one such clock for each node and boot."""
     heard = dict[Boot, int]()
     for loss in incident.losses:
         if loss["fields"]["incident"] == incident.id:
@@ -222,7 +227,7 @@ def _merged(queues: list[deque[Step]]) -> list[Step]:
 
 
 def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
-    """Return the outage of each VM, sorted by name. If a VM was lost twice, its outage is from first loss to last start."""
+    """Return the outage of each VM, sorted by name. An outage lasts from the VM's first loss to its last start."""
     found, lost = dict[str, Outage](), incident.lost
     for ms, row in steps:
         code, fields, name = row["code"], row["fields"], row["fields"].get("vm", "")
@@ -242,7 +247,7 @@ def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
     if code == "vm-owed":
         outage.why = row["fields"]["why"]
     elif code == "vm-suspended" and outage.node is None and not outage.exact:
-        outage.down_ms, outage.exact = ms, True  # the VM's node was only isolated, so the VM ran until this event
+        outage.down_ms, outage.exact = ms, True  # the node was isolated but alive, so the VM ran until this suspend
     elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
         if node == outage.node:
             outage.up_ms, outage.state = None, "lost"

@@ -1,4 +1,4 @@
-"""A copy of the events that are not in a database yet, in memory that outlives the process.
+"""Buffers events in shared memory until they are in a database, so that they survive a crash of the daemon.
 
 The memory is a mapped file in the run directory (tmpfs), so writing needs no system call and never waits for a disk. Each event
 is one line of JSON, and all other bytes are 0. The next process stores the lines that it finds.
@@ -28,7 +28,7 @@ NOWHERE = slice(0, 0)
 class Queued(NamedTuple):
     """A queued event, identified by `process` and `number`.
 
-    `born_ns` is the monotonic start time of the process that logged the event. So sorting puts the oldest event first.
+    `born_ns` is the monotonic start time of the process that logged the event. It makes events of older processes sort first.
     """
 
     born_ns: int

@@ -19,7 +19,10 @@ CURRENT = "until IS NULL AND observer = :observer"
 
 
 def follow(run: Run, events: Sequence[Row]) -> None:
-    """Update the tables of periods from `events`. Call this before inserting the events, because stored events are skipped."""
+    """Update the state history tables from `events`.
+
+    Call this before inserting the events, because this function skips events that are already stored.
+    """
     stored: dict[str, int | None] = {}
     for event in (each for each in events if each["code"] in CODES):
         process = event["process"]
@@ -57,7 +60,10 @@ def _apply(run: Run, event: Row) -> None:
 
 
 def _states(event: Row) -> Iterator[tuple[str, Row, Row]]:
-    """Yield (table, key, values) for each row that is valid from this event on. Empty values only end the current period."""
+    """Yield (table, key, values) for each state that begins with this event.
+
+    If `values` is empty, the previous state ends and no new state begins.
+    """
     text = event["fields"]["answer"]
     answer = json.loads(text)
 

@@ -38,7 +38,7 @@ class Past(NamedTuple):
     """The state of the cluster as the node `observer` saw it at a given time, in the format of daemon/overview.
 
     - `last`: the time of the observer's last event before the given time.
-    - `alive`: True if the same daemon process also wrote the next event. None if there is no next event.
+    - `alive`: True if the same daemon process wrote both that event and the next event. None if there is no next event.
     - `vm`: the state of the requested VM, or None if the observer had no record of that VM.
     """
 
@@ -59,7 +59,7 @@ class Span(NamedTuple):
 
 
 BEFORE = 100
-"""How many log entries before the start event are included in a span."""
+"""The number of log entries that `span` includes before its start event."""
 COLUMNS = tuple(Row.__annotations__)
 EMPTY = "no daemon has written to this store yet"
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
@@ -167,7 +167,7 @@ class Reader:
         for observer, cluster in answers("mastership"):
             before = self._events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
             after = self._events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
-            if before:  # before the observer's oldest event, the history is incomplete because old rows were deleted
+            if before:  # skip a node without earlier events: its history for this time may have been deleted
                 alive = after[0]["process"] == before[0]["process"] if after else None
                 known = [answer for node, answer in nodes if node == observer]
                 found.append(Past(observer, before[0]["time"], alive, cluster, known, vms.get(observer)))

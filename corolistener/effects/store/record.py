@@ -80,7 +80,7 @@ class Limits(NamedTuple):
 
 
 def epoch_of(text: str) -> tuple[int, ...]:
-    """Return an epoch or the id of an incident, such as `12.0`, as numbers that can be compared. Raises ValueError."""
+    """Convert an epoch or an incident id, such as `12.0`, to a tuple of numbers for comparison. Raises ValueError."""
     return tuple(map(int, text.split(".")))
 
 

@@ -31,7 +31,7 @@ MOST = 10_000
 """Maximum number of events that are queued in memory for the disk."""
 BATCH = 500
 AGAIN_S = 2.0
-"""Interval between attempts to write to a database that fails, and between connections to a remote database."""
+"""Retry interval after a failed database write. Also the interval between connections to a remote database."""
 
 
 class Say(Protocol):

@@ -79,8 +79,9 @@ EVENT = Table(
 
 
 def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
-    """Define a table of periods. A row is a state that the node `observer` saw from `since` to `until`, by its own clock.
-    `until` is NULL for the current state. An observer has at most one current row for each `key`."""
+    """Define a state history table. Each row records a state that the node `observer` saw from `since` to `until`. The times
+    come from the observer's clock. `until` is NULL for the current state. An observer has at most one current row for each
+    `key`."""
     return Table(
         name,
         METADATA,
@@ -99,9 +100,9 @@ VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
 """In MASTERSHIP, NODE and VM, the column `answer` contains all facts that the command `why` needs (daemon/overview)."""
 PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
 OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
-"""VMs that should run and that no node is starting."""
+"""The history of VMs that should be running, but that no node is starting."""
 CONFIGURATION = _periods("configuration", (), version=BigInteger, sha256=Text)
-"""The corosync.conf in force. Rows from the first schema have only 8 digits of the checksum."""
+"""The history of corosync.conf versions. Rows migrated from the first schema have only 8 digits of the checksum."""
 HOOK_RUN = _periods("hook_run", (), hook=Text, verb=Text, status=Text, output=Text)
 VERSION = Table(
     "alembic_version",

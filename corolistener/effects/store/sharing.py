@@ -42,7 +42,7 @@ class During(msgspec.Struct, frozen=True, tag=True):
 
 
 class At(msgspec.Struct, frozen=True, tag=True):
-    """Asks for the state of the cluster and of `vm`, as each node saw it at `time` on its own clock."""
+    """A query for the state of the cluster and of `vm` at `time`. Each node interprets `time` by its own clock."""
 
     time: datetime
     vm: str | None = None

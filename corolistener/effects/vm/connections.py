@@ -2,11 +2,11 @@
 
 libvirt's calls block, so each runs in a thread (effects/hanging_call), on a connection that no other thread uses. libvirt 9.0
 crashes the process if two calls are in flight on one connection to a libvirtd that hangs, or if a connection is closed during a
-call. So one connection only receives events, and each other connection carries one call at a time. libvirtd answers only five
-calls of one client at once anyway.
+call. So one connection only receives events, and each other connection carries one call at a time. A shared connection would
+gain little, because libvirtd handles only five concurrent calls per client.
 
-libvirt's events arrive in its event loop, one daemon thread for the whole process. This thread also sends the keepalives that
-detect a hanging libvirtd. Callbacks in it only copy an event and pass it on.
+libvirt's event loop delivers the events. It runs in one background thread for the whole process. This thread also sends the
+keepalives that detect a hanging libvirtd. Callbacks in it only copy an event and pass it on.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ LINES_WARM = 8
 LINES_MOST = 32
 """Maximum number of connections for calls. libvirtd has 20 workers for all clients, so more calls would only wait there."""
 ALONE = "TEST"
-"""The type of libvirt's test hypervisor. Its VMs live in this process, in one connection that any thread may use."""
+"""The type name of libvirt's test hypervisor. It runs inside this process, and all threads share one connection to it."""
 EVENTS = (
     *("METADATA_CHANGE", "DEVICE_ADDED", "DEVICE_REMOVED", "BLOCK_JOB_2", "TRAY_CHANGE"),
     *("JOB_COMPLETED", "MEMORY_DEVICE_SIZE_CHANGE", "REBOOT"),
@@ -111,7 +111,7 @@ async def within(limit_s: float, work: Callable[[], T]) -> T:
 
 
 class Lines:
-    """A pool of connections to `uri`. It is usable while the connection for events is alive. All methods block."""
+    """A pool of connections to `uri`. The pool is usable only while its event connection is alive. All methods block."""
 
     def __init__(self, uri: str, hear: Hear) -> None:
         self._uri, self._hear = uri, hear

@@ -1,7 +1,7 @@
 """Reads VM definitions, and writes our metadata: the policy of a VM, and the generation of an instance.
 
 The policy is part of the definition and moves with the VM. The generation is written only on a running instance, because it
-describes that instance's memory. An instance that is started manually has no generation.
+describes that instance's memory. A manually started instance has no generation.
 """
 
 import hashlib
@@ -33,7 +33,7 @@ NUMBER = re.compile("[0-9]{1,18}")
 CONTROLLER = re.compile("<controller .*?</controller>")
 MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
-"""Matches a drive that is already optional, or a network drive, for which libvirt does not support startupPolicy."""
+"""Matches drives that must not get a startupPolicy: optional drives already have one, and network drives do not support it."""
 POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
 PASSED = {
     "tpm": "devices/tpm/backend[@type='passthrough']",

@@ -1,8 +1,8 @@
 """Watches the files in which libvirt keeps definitions, because libvirt sends no event for some changes.
 
-`virsh snapshot-create-as --disk-only` puts another file on top of a disk and sends no event at all (libvirt 9.0). A change of
-only the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the definition to a
-file each time, and checking the times of those files every second is cheap. The same check detects snapshots (libvirt keeps a
+`virsh snapshot-create-as --disk-only` adds an overlay file to a disk and sends no event at all (libvirt 9.0). A change of only
+the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the definition to a file
+each time, and checking the times of those files every second is cheap. The same check detects snapshots (libvirt keeps a
 directory per VM), `virsh autostart` (which creates a link) and `virsh managedsave-remove`.
 """
 
@@ -28,8 +28,10 @@ class DefinitionFiles:
         self._seen: dict[tuple[str, VmName], Stamp] = {}
 
     def changed(self) -> frozenset[VmName]:
-        """The VMs whose files were written, created or removed since the last call. Raises nothing: an unreadable
-        directory counts as empty, and running VMs are read again every minute anyway."""
+        """Return the VMs whose files were written, created or removed since the last call.
+
+        Never raises. An unreadable directory counts as empty, which is acceptable because running VMs are reread every minute.
+        """
         found: dict[tuple[str, VmName], Stamp] = {}
         for directory in self._directories:
             try:

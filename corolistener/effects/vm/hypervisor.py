@@ -45,10 +45,12 @@ T = TypeVar("T")
 RECONNECT = Backoff(first_ms=100, most_ms=3000)
 LOOKS_MOST = 4
 LOOK_S, LIST_S = 15.0, 60.0
-"""Timeouts for reading one VM and all VMs. libvirt answers from memory, so a timeout means a hang, even if keepalives work."""
+"""Timeouts for reading one VM and all VMs. These reads are normally fast, so a timeout means that libvirt hangs, even if it
+still answers keepalives."""
 CLOSE_S = 5.0
 REFRESH_S = 60.0
-"""Interval of a full check, which finds changes that cause no event: memory or CPUs in a definition, a dead storage server."""
+"""Interval between full checks. They find changes for which libvirt sends no event, such as a change of memory or CPUs in a
+definition, or a dead storage server."""
 LACKS_S = 5.0
 """Interval between capacity measurements while this node lacks something that a VM needs, such as a bridge."""
 
@@ -133,7 +135,7 @@ class Hypervisor:
 
     async def _keep(self) -> None:
         """Keep a connection to libvirt: connect, report all VMs, and reconnect whenever the connection is lost."""
-        failures = 1  # having no connection yet counts like a lost connection
+        failures = 1  # at startup, behave as if the connection had just been lost
         while True:
             self._life += 1
             self._lost.clear()
@@ -180,8 +182,11 @@ class Hypervisor:
                 self._look_at(name)
 
     async def _watch_files(self, lines: Lines) -> None:
-        """For REFRESH_S seconds, reread each VM whose definition file changes. While this node lacks something that a VM needs,
-        also measure the capacity every LACKS_S, to notice quickly when an administrator adds the missing item."""
+        """Watch the definition files for REFRESH_S seconds, and reread each VM whose file changes.
+
+        If this node lacks a resource that a VM needs, also measure the capacity every LACKS_S seconds. The daemon then notices
+        quickly when an administrator adds the resource.
+        """
         end = asyncio.get_running_loop().time() + REFRESH_S
         while asyncio.get_running_loop().time() < end:
             await asyncio.sleep(EVERY_S)
@@ -253,7 +258,7 @@ class Hypervisor:
         self._look_at(name)
 
     def need(self, needs: frozenset[str]) -> None:
-        """Set what the managed VMs need from a node, such as bridges. The capacity report lists the items missing here."""
+        """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
         if needs != self._room.needs:
             self._room.needs = needs
             if self._lines is not None:
@@ -272,7 +277,7 @@ class Hypervisor:
     # -- the state of VMs
 
     async def _list(self, lines: Lines) -> None:
-        """Report every instance. VMs that an action has changed meanwhile are read again first."""
+        """Report all VM instances to the core. If an action changes a VM during the listing, that VM is read again first."""
         await self._find_pools(lines)
         turns = dict(self._turns)
         processes = await detached(leftovers.processes)  # list processes first, so that new VMs do not look like orphans
@@ -325,7 +330,7 @@ class Hypervisor:
         return ended
 
     def _ended_unheard(self, before: Mapping[VmName, Inspection]) -> None:
-        """Report why instances ended while the connection was lost, if libvirt still has the shut-off reason."""
+        """Report why VMs stopped while we were disconnected from libvirt, if libvirt still knows the reason."""
         for name, was in sorted(before.items()):
             inspected = self._sights.get(name)
             if was.observed is None or inspected is None or inspected.id >= 0:
@@ -362,8 +367,8 @@ class Hypervisor:
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
-        # If this read still shows the same instance, the read may be older than a recorded stop event. Keep that event for the
-        # next read.
+        # If the same instance is still listed, this state may have been read before the VM stopped. So keep any stop event for
+        # the next read.
         by_user = None if same_instance(inspected, was) else self._ends.take(name)
         self._notice(name, inspected, was)
         if inspected is None:
@@ -386,7 +391,7 @@ class Hypervisor:
 
         - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
         - A pause caused by our own cancelled suspend is not attributed to a user.
-        - An instance that we are starting is reported as suspended by a call, because it stays paused until we resume it.
+        - An instance that we are starting is reported with the pause reason CALL, because it stays paused until we resume it.
         """
         name = observed.vm.name
         if observed.state is VmState.RUNNING:
@@ -470,7 +475,7 @@ class Hypervisor:
         return outcome
 
     def _guard(self, lines: Lines) -> Callable[[Domain, bool], str]:
-        """Return a function, for use in threads, that returns why the cluster does not manage a domain ("" if managed)."""
+        """Return a function for worker threads. It returns "" if the cluster manages a domain, otherwise the reason."""
 
         def why(domain: Domain, anew: bool) -> str:
             name = VmName(domain.name())

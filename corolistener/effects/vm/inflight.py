@@ -52,10 +52,10 @@ class CallsInFlight:
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
         self.late: set[VmName] = set()
-        """VMs whose suspend call returned after the call had been abandoned."""
+        """VMs whose suspend call finished late, after its caller had stopped waiting."""
 
     def rogue(self, name: VmName, kind: type[VmAction]) -> bool:
-        """Whether an abandoned call of this kind is still in flight for the VM."""
+        """Whether a libvirt call of this kind is still running for the VM, although its caller has stopped waiting."""
         return any(isinstance(each.action, kind) and each.call.given_up.is_set() for each in self._air.get(name, ()))
 
     def starting(self, name: VmName) -> bool:

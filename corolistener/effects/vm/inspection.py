@@ -33,7 +33,7 @@ PAUSES = {
     libvirt.VIR_DOMAIN_PAUSED_STARTING_UP: Pause.STARTING,
     libvirt.VIR_DOMAIN_PAUSED_SHUTTING_DOWN: Pause.BUSY,
 }
-"""Maps libvirt's pause reasons to ours. All other reasons (migration, dump, save, snapshot) mean BUSY while that job runs."""
+"""Maps libvirt's pause reasons to `Pause`. Other reasons (migration, dump, save, snapshot) map to BUSY while the job runs."""
 REVERTED = (libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_FROM_SNAPSHOT)
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
@@ -153,7 +153,7 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
 
 
 def saved(domain: Domain) -> int:
-    """Return the generation in the label of the VM's saved memory image, or 0 if there is no image or no label."""
+    """Return the generation number that is recorded in the VM's saved memory image, or 0 if there is no image or no number."""
     with contextlib.suppress(libvirt.libvirtError, ElementTree.ParseError, ValueError):
         if domain.hasManagedSaveImage():
             return content(domain.managedSaveGetXMLDesc()).generation
@@ -161,7 +161,7 @@ def saved(domain: Domain) -> int:
 
 
 def immovable(domain: Domain, live: Content) -> str:
-    """Why libvirt would refuse to migrate the instance, with the command that removes the obstacle. '' if there is none."""
+    """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
     with contextlib.suppress(libvirt.libvirtError):  # not every hypervisor has snapshots
         if count := domain.snapshotNum():
             some = "a snapshot" if count == 1 else f"{count} snapshots"
@@ -174,7 +174,10 @@ def immovable(domain: Domain, live: Content) -> str:
 
 
 def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
-    """Why an instance is suspended. USER and NODE come from its label; a running instance may still have the label USER."""
+    """Return why an instance is suspended.
+
+    The reasons USER and NODE come from the label in the instance's metadata. A running instance may still have the label USER.
+    """
     if state == libvirt.VIR_DOMAIN_CRASHED:
         return Pause.PANICKED
     if state != libvirt.VIR_DOMAIN_PAUSED:
@@ -188,7 +191,8 @@ def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
 def working(domain: Domain) -> bool:
     """Whether a job (migration, dump or save) is in progress.
 
-    Only the source of a migration has job statistics, so the error "unsupported" indicates an incoming migration.
+    Only the source of a migration has job statistics, so an "unsupported" error from libvirt means that the VM is migrating to
+    this node.
     """
     try:
         return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)

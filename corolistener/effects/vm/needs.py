@@ -1,4 +1,4 @@
-"""Extracts the needs of a VM from its definition (core/model/needs), and finds which files and devices this node lacks."""
+"""Extracts the resources that a VM needs from its definition (core/model/needs). Checks which files and devices exist here."""
 
 import os
 import re
@@ -67,7 +67,10 @@ def _networks(top: Element) -> Iterator[str]:
 
 
 def cpu_of(top: Element) -> str:
-    """The CPU model that libvirt compares with the node's CPU, with features that are required (+) or not (-); or ''."""
+    """Return the VM's CPU model and its features, marked + (required) or - (not required).
+
+    Returns '' if libvirt does not compare the VM's CPU with the node's CPU.
+    """
     cpu = top.find("cpu[@mode='custom']")
     if top.get("type") != "kvm" or cpu is None or cpu.get("check") == "none" or not (model := cpu.findtext("model")):
         return ""
@@ -94,7 +97,7 @@ def _end(end: Element) -> Iterator[str]:
 
 
 def state_of(top: Element) -> Iterator[tuple[str, str]]:
-    """Yield (description, path) for the state files of a VM other than disks. libvirt creates a missing state file anew."""
+    """Yield (description, path) for the state files of a VM other than disks. libvirt recreates missing state files."""
     nvram = top.find("os/nvram")
     if nvram is not None:
         source = nvram.find("source")

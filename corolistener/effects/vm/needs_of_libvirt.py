@@ -1,4 +1,4 @@
-"""Finds the needs of VMs that this node's libvirt cannot meet: networks, filters, secrets, CPUs, machine types."""
+"""Finds the resources that VMs need but this node's libvirt lacks: networks, filters, secrets, CPUs and machine types."""
 
 import contextlib
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ PLAIN = ("486", "-vme", "-pse")
 
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
-    """Return the needs that libvirt reports as missing. Needs of other kinds are ignored. Blocks. Raises libvirtError."""
+    """Return the needed resources that libvirt lacks. Ignores other kinds of resource. Blocks. Raises libvirtError."""
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")

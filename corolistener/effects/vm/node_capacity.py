@@ -26,7 +26,7 @@ class Room:
         self._told: Capacity | None = None
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
         self.needs: frozenset[str] = frozenset()
-        """The needs of all VMs in the ledger (core/model/needs)."""
+        """The resources that the VMs in the ledger need from a node, such as bridges (core/model/needs)."""
         self.lacks: frozenset[str] = frozenset()
         self.measured_at = 0.0
 
@@ -65,8 +65,11 @@ class Room:
         return capacity
 
     async def _find(self, wanted: Iterable[str], place: Callable[[str], str], there: Callable[[str], bool]) -> frozenset[str]:
-        """Return the items of `wanted` for which `there` is true. Items are grouped by `place`, with one thread for each group,
-        because a hanging disk blocks its thread. One thread for each of thousands of items would stall the event loop."""
+        """Return the items of `wanted` for which the function `there` returns True.
+
+        The checks run in threads, because a disk may hang. Items with the same `place` share a thread, because starting
+        thousands of threads would stall the event loop.
+        """
         places = defaultdict[str, list[str]](list)
         for each in wanted:
             places[place(each)].append(each)
@@ -88,6 +91,9 @@ def _present(some: Iterable[str], there: Callable[[str], bool]) -> frozenset[str
 
 
 def _place(need: str) -> str:
-    """Return a key that groups needs by disk: the kind, and the first two directories of a path, which usually share a disk."""
+    """Return a key that groups a VM's needed resources by disk.
+
+    The key is the resource's kind and the first two directories of its path. Paths with the same key are usually on one disk.
+    """
     kind, _, name = need.partition(" ")
     return " ".join([kind, *name.split("/")[1:-1][:2]])

@@ -43,7 +43,7 @@ GOING = (
     libvirt.VIR_DOMAIN_PAUSED_SAVE,
     libvirt.VIR_DOMAIN_PAUSED_DUMP,
 )
-"""An instance that is paused for one of these reasons may resume by itself when that operation ends."""
+"""Pause reasons of libvirt jobs, such as a migration or dump. The VM may resume by itself when the job ends."""
 TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
 """Matches libvirt's and QEMU's message if a migration failed because it could not be encrypted."""
 NO_TLS = (
@@ -51,7 +51,7 @@ NO_TLS = (
     " or write migrate_tls = false in [vms]"
 )
 KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
-"""Flags for undefining a VM that keep data that cannot be restored: firmware variables and the state of a TPM."""
+"""Flags that preserve irreplaceable data when a VM is undefined: the firmware variables and the TPM state."""
 HOPELESS = frozenset(
     {
         libvirt.VIR_ERR_CONFIG_UNSUPPORTED,  # unsupported machine type, device or CPU mode
@@ -70,9 +70,9 @@ DONE = Outcome(Result.DONE)
 
 Text = Callable[[VmName, str], bytes]
 Keep = Callable[[VmName, bytes], None]
-"""Stores the text of a definition that is about to be replaced."""
+"""A callback that saves the XML of a VM definition before the definition is replaced."""
 Guard = Callable[[Domain, bool], str]
-"""Returns why the cluster does not manage a domain, or "". If the second argument is True, the cached state is not used."""
+"""A callback that returns "" if the cluster manages a domain, otherwise the reason. Passing True bypasses the cache."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class Call:
 
 
 def is_other(domain: Domain, uuid: str) -> bool:
-    """Whether the domain has a different UUID. Returns False if `uuid` is '' (unknown)."""
+    """Whether the domain's UUID differs from `uuid`. Returns False if `uuid` is '' (unknown)."""
     return bool(uuid) and domain.UUIDString() != uuid
 
 
@@ -205,7 +205,7 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
 
 
 def mark(call: Call, action: MarkVm) -> Outcome:
-    """Label the instance with a generation and the reason of its pause. Generation 0 without a reason removes the label."""
+    """Record the generation and the pause reason in the instance's label. If both are unset (0, ''), remove the label."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
@@ -271,14 +271,17 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
 
 
 def _stays_still(state: int, reason: int, starting: bool) -> bool:
-    """Whether a VM in this libvirt state executes nothing and cannot resume by itself. `starting`: our start is in flight."""
+    """Whether a VM in this libvirt state executes no code and cannot resume by itself.
+
+    `starting` is True if our own call to start the VM is still in flight.
+    """
     if state == libvirt.VIR_DOMAIN_PAUSED:
         return reason not in GOING or (starting and _starts(reason))
     return state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED)
 
 
 def _unlabel(domain: Domain, by: str) -> None:
-    """Remove the label `suspended` if its value is `by`. A stale label would give a later pause the wrong cause."""
+    """Clear `suspended` in the instance's label if its value is `by`. Otherwise a later pause would get the wrong cause."""
     with contextlib.suppress(libvirt.libvirtError):
         if f'suspended="{by}"' in domain.metadata(ELEMENT, domain_xml.COPY, LIVE):
             _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
@@ -313,7 +316,7 @@ def abort(lines: Lines, name: VmName) -> None:
 
 
 def stop(call: Call, action: StopVm) -> Outcome:
-    """Destroy the instance. If the VM has moved away, also undefine it here, because its definition would go stale."""
+    """Destroy the instance. If the VM has moved away, also undefine it here, to avoid an outdated definition."""
     with call.lines.line() as connection:
         domain = find(connection, action.name)
         if domain is None or is_other(domain, action.uuid):

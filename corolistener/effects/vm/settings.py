@@ -58,8 +58,11 @@ class Target:
 
 
 def target(migrate_uri: str, kind: str, address: str, tls: bool = False) -> Target:
-    """The target for one address. `kind` is libvirt's name of the hypervisor; only QEMU supports `tls`. Raises ValueError if
-    `migrate_uri` is empty and has no default."""
+    """Return the migration target for the node at `address`.
+
+    `kind` is libvirt's name of the hypervisor. Only QEMU supports `tls`. Raises ValueError if `migrate_uri` is empty and the
+    hypervisor has no default URI.
+    """
     template = migrate_uri or MIGRATE_URIS.get(kind, "")
     if not template:
         raise ValueError(f"a {kind} hypervisor has no default migration URI: set migrate_uri")

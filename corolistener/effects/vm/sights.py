@@ -18,5 +18,5 @@ def listing(instances: Iterable[ObservedInstance], definitions: Mapping[VmName, 
 
 
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
-    """Whether `inspected` shows an instance, and the previous read `was`, if there is one, shows the same instance."""
+    """Whether `inspected` shows the same instance as the previous state `was`. If `was` is None, any instance matches."""
     return inspected is not None and inspected.observed is not None and (was is None or was.id == inspected.id)

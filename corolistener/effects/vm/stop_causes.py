@@ -1,6 +1,6 @@
 """Determines why an instance stopped: a user stopped it, this daemon stopped it, it crashed, or it migrated.
 
-libvirt first reports SHUTDOWN: either the guest powered itself off, or QEMU was terminated from the node. STOPPED follows. If a
+libvirt sends a SHUTDOWN event if the guest powered itself off or QEMU was terminated on the node. A STOPPED event follows. If a
 call to libvirt destroyed, shut down or saved the VM, the stop is attributed to a user, unless this daemon requested it. A
 crash, a killed QEMU and a migration are never attributed to a user.
 """
@@ -15,7 +15,7 @@ from corolistener.ids import VmName
 STOPPED_S = 10.0
 """Maximum delay of libvirt's event after we have destroyed an instance."""
 SHUT_DOWN_S = 900.0
-"""How long after our request a guest's shutdown is still attributed to that request."""
+"""If a guest shuts down within this time after our shutdown request, the shutdown is attributed to the request."""
 WILFUL = (
     libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN,
     libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED,
@@ -58,7 +58,7 @@ class Ends:
     def stopped(self, name: VmName, detail: int) -> None:
         """Record libvirt's STOPPED event, and decide whether a user stopped the instance."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
-        if self._asked.get(name) != math.inf:  # inf: our stop call is still in flight, and sets the deadline when it returns
+        if self._asked.get(name) != math.inf:  # inf: our stop call is still running, and will set the real deadline later
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN

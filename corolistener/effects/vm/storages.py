@@ -1,4 +1,4 @@
-"""Finds the declared storage of a disk, and whether this node can reach a declared storage."""
+"""Finds which configured shared storage contains a disk, and checks whether this node can reach that storage."""
 
 import os
 from collections.abc import Collection, Iterable, Mapping
@@ -25,7 +25,7 @@ class Disk(NamedTuple):
 
 
 def storage_of(disk: Disk, declared: Iterable[str], pools: Mapping[str, str]) -> str | None:
-    """The most specific declared storage that contains a disk, None if the disk is local. `pools`: paths of pools."""
+    """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
     found = [each for each in declared if _holds(each, disk, pools)]
     return max(found, key=lambda each: (len(pools.get(each, each)), each)) if found else None
 
