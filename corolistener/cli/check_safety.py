@@ -55,7 +55,7 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
         mode = stat.S_IMODE(os.stat(state).st_mode)
         mend = f"chmod 0700 {quote(state)}"
         if not Path(state).is_dir():
-            yield ERROR, state, "this is not a directory: remove it, or name another in [paths] state"
+            yield ERROR, state, "this is not a directory: remove it, or change the setting [paths] state"
         elif mode & trust.OTHERS_WRITE:
             yield ERROR, state, f"others can write here (mode {mode:04o}): inspect the contents, then {mend}"
         elif mode & 0o077:

@@ -102,7 +102,7 @@ class Definitions:
 
     def _keep(self, name: VmName, definition: str, text: bytes) -> None:
         if checksum(text) != definition:
-            raise EffectError("definition", f"the checksum of the definition of {name} is not what it was declared to be")
+            raise EffectError("definition", f"the checksum of the definition of {name} does not match the expected value")
         path = self._path(name, definition)
         try:
             new = [each for each in (path.parent, *path.parents) if not each.exists()]

@@ -34,10 +34,10 @@ AT_FDCWD, RENAME_EXCHANGE = -100, 2
 CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 LOOK = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 REMEDIES = {
-    errno.ENOENT: "create it, or name another in [locks] directory",
-    errno.ENOTDIR: "create it, or name another in [locks] directory",
-    errno.EROFS: "remount it writable, or name another in [locks] directory",
-    errno.ENOSPC: "free some inodes, or name another in [locks] directory",
+    errno.ENOENT: "create it, or change the setting [locks] directory",
+    errno.ENOTDIR: "create it, or change the setting [locks] directory",
+    errno.EROFS: "remount it writable, or change the setting [locks] directory",
+    errno.ENOSPC: "free some inodes, or change the setting [locks] directory",
 }
 
 Facts = tuple[tuple[str, str], ...]
@@ -114,7 +114,7 @@ class LockFiles:
                 facts = (("aside", _free_name(path)),)
             if (written := _swap(path, facts[0][1], content)) is not None:
                 return facts + written
-        raise OSError(errno.EBUSY, f"somebody else creates {os.path.basename(path)} again and again")
+        raise OSError(errno.EBUSY, f"another process creates {os.path.basename(path)} again and again")
 
     def _release(self, path: str) -> Facts:
         owner = _owner(path)

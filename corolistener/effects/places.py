@@ -53,7 +53,7 @@ def prepare_state(directory: str) -> str | None:
             path.chmod(PRIVATE)
             return f"its mode was {mode:04o}, and is now {PRIVATE:04o}"
     except FileExistsError:
-        raise ConfigError(directory, 0, "this is not a directory: remove it, or name another in [paths] state") from None
+        raise ConfigError(directory, 0, "this is not a directory: remove it, or change the setting [paths] state") from None
     except OSError as error:
         if not path.is_dir():
             raise MissingError(directory, 0, words(error, path).removeprefix(f"{path}: ")) from None

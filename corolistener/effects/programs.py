@@ -23,7 +23,7 @@ ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 REMEDIES = {
     errno.ENOENT: "does not exist (or the interpreter in its first line does not): install it, or name another",
     errno.EACCES: "may not be executed: chmod +x it, or name another",
-    errno.ENOEXEC: "is no program: it needs a first line such as #!/bin/sh",
+    errno.ENOEXEC: "is not a program: it needs a first line such as #!/bin/sh",
 }
 
 

@@ -453,7 +453,7 @@ def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
 def _doubts(local: Local, best: Answered) -> list[str]:
     if best.id.version < local.id.version:
         return [f"the file here has version {local.id.version}, the newest elsewhere {best.id.version}"]
-    return [f"the file of node {best.node} has version {best.id.version} as well, but other content: the own is kept"]
+    return [f"the file of node {best.node} has version {best.id.version} as well, but other content: the local file is kept"]
 
 
 def _here(best: Answered) -> NodeId:

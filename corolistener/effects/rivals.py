@@ -29,7 +29,7 @@ class Rival(NamedTuple):
 
     def __str__(self) -> str:
         shown = ", ".join(self.vms[:3]) + (", ..." if len(self.vms) > 3 else "")
-        return f"{self.name} has VMs in its care ({shown}), and with two programs a VM could run twice: {self.mend}"
+        return f"{self.name} also manages VMs ({shown}), so a VM could run twice: {self.mend}"
 
 
 def rivals() -> Iterator[Rival]:

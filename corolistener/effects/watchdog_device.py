@@ -40,7 +40,7 @@ UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
 REMEDIES = {
     errno.ENOENT: 'load the driver of this machine\'s watchdog, or set [fencing] watchdog = "off"',
-    errno.EBUSY: "another program has it: systemd (RuntimeWatchdogSec= in system.conf) or a watchdog daemon; only one can",
+    errno.EBUSY: "another program is using it: systemd (RuntimeWatchdogSec= in system.conf) or a watchdog daemon",
     errno.ENODEV: "its driver finds no hardware any more",
     errno.ENXIO: "its driver finds no hardware",
 }
@@ -102,8 +102,8 @@ class DeviceFile:
         if not stat.S_ISCHR(found.st_mode):
             raise EffectError("take", f"{self._path} is not a device")
         if _told(found.st_rdev, "state") == "active":
-            whose = f"{REMEDIES[errno.EBUSY]}; or its program has died, and the machine will be reset"
-            raise EffectError("take", f"{self._path} ticks already: {whose}")
+            whose = f"{REMEDIES[errno.EBUSY]}; or that program has died, and the machine will be reset"
+            raise EffectError("take", f"{self._path} is already armed: {whose}")
 
     def _adopt(self, kept: int) -> Taken:
         self._descriptor = kept

@@ -104,7 +104,7 @@ def test_what_was_written_is_undone_if_a_step_fails(typed: Type, root: Path) -> 
 def test_what_would_harm_is_refused(typed: Type, root: Path) -> None:
     settings, conf = root / "corolistener.toml", root / "corosync.conf"
     (root / "resources.cfg").write_text("vm: 100\n")
-    assert "Proxmox's ha-manager has VMs in its care (100)" in typed("import").err
+    assert "Proxmox's ha-manager also manages VMs (100)" in typed("import").err
     (root / "resources.cfg").unlink()
 
     text = settings.read_text()

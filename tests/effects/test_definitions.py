@@ -47,7 +47,7 @@ def test_only_root_reads_it(tmp_path: Path) -> None:
 
 def test_a_text_under_anothers_name_is_refused(tmp_path: Path) -> None:
     shelf = Definitions(tmp_path / "definitions")
-    with pytest.raises(EffectError, match="not what it was declared to be"):
+    with pytest.raises(EffectError, match="does not match the expected value"):
         keep(shelf, b"<domain/>", definition=checksum(b"other"))
     assert asyncio.run(shelf.recall()) == DefinitionsListed()
 

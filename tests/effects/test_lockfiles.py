@@ -271,7 +271,7 @@ def test_a_directory_that_is_missing(tmp_path):
         async with opened(missing) as effect:
             assert await effect.found() == ()
             assert dict((await effect.perform(RELEASE)).facts) == {"absent": "yes"}
-            with pytest.raises(EffectError, match=r"missing: No such file or directory: create it, or name another"):
+            with pytest.raises(EffectError, match=r"missing: No such file or directory: create it, or change the setting"):
                 await effect.perform(TAKE)
             missing.write_text("")
             with pytest.raises(EffectError, match="Not a directory: create it"):

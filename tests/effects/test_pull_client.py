@@ -61,7 +61,7 @@ def test_nothing_newer_changes_nothing(asking: Asking) -> None:
     ("other", "warning"),
     [
         (text(4), "the file here has version 5, the newest elsewhere 4"),
-        (text(5, more="# x\n"), "the file of node 2 has version 5 as well, but other content: the own is kept"),
+        (text(5, more="# x\n"), "the file of node 2 has version 5 as well, but other content: the local file is kept"),
     ],
 )
 def test_what_is_not_newer_is_only_warned_of(asking: Asking, other: bytes, warning: str) -> None:

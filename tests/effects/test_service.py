@@ -247,7 +247,7 @@ def test_a_loop_that_ends_takes_the_hook_with_it(hook, tmp_path):
     [
         (lambda path: path.unlink(), "does not exist"),
         (lambda path: path.chmod(0o644), r"may not be executed: chmod \+x it"),
-        (lambda path: path.write_text("exit 0\n"), "is no program: it needs a first line"),
+        (lambda path: path.write_text("exit 0\n"), "is not a program: it needs a first line"),
         (lambda path: path.write_text("#!/nowhere/sh\n"), "or the interpreter in its first line does not"),
         (lambda path: (path.unlink(), path.mkdir()), "may not be executed"),
     ],

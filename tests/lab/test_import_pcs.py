@@ -25,7 +25,7 @@ def test_corosync_and_pacemaker_go_on_running(rack: Cluster, package: Path) -> N
     wait_for(lambda: "VirtualDomain" in first.path(CIB).read_text(), "Pacemaker has stored the VM")
     refused = first.run(["corolistener", "import"], check=False)
     assert refused.returncode == 1
-    assert "Pacemaker has VMs in its care (web)" in refused.stderr
+    assert "Pacemaker also manages VMs (web)" in refused.stderr
     first.run(["cibadmin", "--delete", "--xml-text", VM])
     wait_for(lambda: all("VirtualDomain" not in each.path(CIB).read_text() for each in hosts), "Pacemaker has no VM")
 

@@ -131,7 +131,7 @@ def test_pull_asks_whoever_is_there(make_cluster: MakeCluster) -> None:
     assert n8.cli("config", "pull").stdout == f"version 1:{sha(n8)} is the newest there is\n"
     n8.corosync_conf = f"# mine\n{good}"
     done = n8.cli("config", "pull")
-    assert "version 1 as well, but other content: the own is kept" in done.stderr
+    assert "version 1 as well, but other content: the local file is kept" in done.stderr
     n8.corosync_conf = good.replace("config_version: 1", "config_version: 5")
     done = n8.cli("config", "pull")
     assert "the file here has version 5, the newest elsewhere 1" in done.stderr

@@ -51,7 +51,7 @@ def test_a_drain_ends_if_the_hypervisor_would_refuse_the_migration() -> None:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
         n3.hypervisor.virsh("snapshot-create-as", "web", "s1", "--disk-only")
-        why = "it cannot be migrated: libvirt migrates no VM with snapshots"
+        why = "it cannot be migrated: libvirt cannot migrate a VM with snapshots"
         wait_for(lambda: why in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the plan knows it")
         assert why.removeprefix("it ") in refused(n1, "vm", "migrate", "web")
         done = n1.cli("drain", "n3", check=False, timeout=300)

@@ -62,7 +62,7 @@ def test_fed_handed_over_disarmed_and_starved() -> None:
 def test_the_death_of_the_process_disarms_nothing() -> None:
     """The process is killed without a magic close, and its descriptor is lost. The next one does not feed the device."""
     told = guest.play("killed")
-    in_order(told, r"timeout_ms=2000", r"ended=-9$", r"timeout_ms=0 unused=/dev/watchdog ticks already: ")
+    in_order(told, r"timeout_ms=2000", r"ended=-9$", r"timeout_ms=0 unused=/dev/watchdog is already armed: ")
     assert "watchdog0: watchdog did not stop!" in told.console
     assert told.bitten, told
 

@@ -116,7 +116,7 @@ def _during(reader: Reader, question: During) -> Sent:
 def received(answer: bytes) -> Sent:
     """Decode the answer of another node. Raises PeerError."""
     if not answer:
-        raise PeerError(0, "it sends no events: its store is off or cannot be read, or it has another version")
+        raise PeerError(0, "the node sent no events: its store is disabled or unreadable, or it runs another version")
     try:
         return _sent.decode(zlib.decompressobj().decompress(answer, TEXT_MOST))
     except (zlib.error, msgspec.DecodeError) as error:

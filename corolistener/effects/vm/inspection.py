@@ -166,7 +166,7 @@ def immovable(domain: Domain, live: Content) -> str:
         if count := domain.snapshotNum():
             some = "a snapshot" if count == 1 else f"{count} snapshots"
             mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
-            return f"libvirt migrates no VM with snapshots, and it has {some}: `{mend}`"
+            return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"

@@ -124,7 +124,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
                 return Outcome(Result.REFUSED, f"its memory was saved here: `{use}` continues with it, `{discard}` discards it")
             call.step("StartVm")
             domain.managedSaveRemove()
-            why = f"it is of generation {generation}, and the VM was started since then"
+            why = f"the saved memory is from generation {generation}, and the VM has been started since then"
             outcome = Outcome(Result.DONE, facts=(("discarded", why),))
         if domain.autostart():
             domain.setAutostart(0)
