@@ -13,7 +13,7 @@ VmName = NewType("VmName", str)
 """Name of a virtual machine, unique in the cluster."""
 
 Instant = NewType("Instant", int)
-"""A time in ms of this node's own CLOCK_BOOTTIME. It has no meaning on another node."""
+"""A time in ms on this node's CLOCK_BOOTTIME. Times of different nodes cannot be compared."""
 
 Ticket = NewType("Ticket", int)
 """The id of one request to an effect. Exactly one `Finished` event reports the outcome of each request."""

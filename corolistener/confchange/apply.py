@@ -47,11 +47,11 @@ ConfigAction = ReadConfig | PrepareConfig | InstallConfig | WithdrawConfig | Rel
 Remarks = tuple[tuple[str, str], ...]
 PUSHED = "pushed file"
 STEP_MOST = 1000
-"""Maximum increase of config_version in one push. The limit exists because versions never decrease, so skipped numbers can
-never be used."""
+"""Maximum increase of config_version in one push. Versions never decrease, so a large jump would waste version numbers
+permanently."""
 FIRST_ID = 2
-"""The lowest id that is assigned automatically to a new node. Id 1 is skipped because the corosync.conf that distributions
-install uses it, and corosync already runs with that file on most new machines."""
+"""The lowest id that is assigned automatically to a new node. Id 1 is skipped, because most new machines already run corosync
+as node 1, with the default corosync.conf of their distribution."""
 HOST_NAME = re.compile(r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*")
 
 
@@ -76,13 +76,13 @@ class Store(Protocol):
         ...
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> Remarks:
-        """Replace the version `config` of corosync.conf with the saved version `previous`."""
+        """Roll corosync.conf back from the version `config` to the saved version `previous`."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A changed corosync.conf whose new version number is not written into the text yet.
+    """A changed corosync.conf that does not contain its new version number yet.
 
     - `label`: the name of the file in error messages.
     - `version`: the config_version that the file will get.
@@ -96,8 +96,8 @@ class Draft:
 def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
     """Perform an action on corosync.conf. For ReloadConfig, only check that the expected version is on disk.
 
-    If the result is DONE, `Outcome.cluster` describes the file that is now installed, or the prepared text in the case of
-    PrepareConfig. Raises ConfigError or EffectError.
+    After a successful action, `Outcome.cluster` describes the installed file. After PrepareConfig, it describes the prepared
+    file instead. Raises ConfigError or EffectError.
     """
     match action:
         case ReadConfig() | ReloadConfig():
@@ -151,7 +151,7 @@ def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
 
 
 def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
-    """Return the changed text, without its new version and before the final checks. Raises ConfigError."""
+    """Apply the change and return a draft, which has no new version number and is not validated yet. Raises ConfigError."""
     path, change = str(store.path), action.change
     match change:
         case PushText():
@@ -238,7 +238,10 @@ def _with_added(text: bytes, nodes: tuple[AddNode, ...], base: Cluster, path: st
 
 
 def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
-    """Return the entry to add. Commas separate the addresses of several links. Raises ConfigError for an invalid address."""
+    """Return the nodelist entry for a new node. Raises ConfigError for an invalid address.
+
+    `change.address` contains one address for each link, separated by commas.
+    """
     nodeid = change.id or next(number for number in itertools.count(FIRST_ID) if number not in taken)
     addresses = tuple(address.strip() for address in change.address.split(","))
     for address in addresses:
@@ -249,7 +252,7 @@ def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
 
 
 def _address_or_name(text: str) -> bool:
-    """True for an IP address or a host name. A name whose last part is a number is refused as a typo (RFC 3696, 2)."""
+    """Return True for an IP address or a host name. A name whose last part is a number is treated as a typo (RFC 3696, 2)."""
     try:
         return bool(ipaddress.ip_address(text))
     except ValueError:

@@ -1,1 +1,1 @@
-"""Parses, checks and edits corosync.conf without losing a byte. Does not read or write files itself."""
+"""Parses, checks and edits corosync.conf, and preserves its formatting. This package does not read or write files."""

@@ -122,7 +122,7 @@ ONLY = {"uidgid": ("uid", "gid"), "totem.interface.member": ("memberaddr",)}
 """The sections that reject unknown keys, each with the keys that it allows."""
 
 NAMED_BY = {"logging.logger_subsys": "subsys", "logging.logging_daemon": "name"}
-"""The sections that need a name, each with the key that provides the name. corosync stores the section under that name. A
+"""Maps each section that needs a name to the key that provides the name. corosync stores the section under that name. A
 subsection inside such a section causes a double free in corosync."""
 
 
@@ -143,7 +143,7 @@ def _stray(entry: Entry, rules: str) -> bool:
 
 
 def _sections(section: Section, rules: str) -> Iterator[tuple[Section, str]]:
-    """Every section, with the name of the section whose rules apply to it."""
+    """Yield each section together with the name of its validation rules, which may be inherited from a parent section."""
     yield section, rules
     for inner in section.subsections:
         yield from _sections(inner, inner.path if inner.path in RULES else rules)

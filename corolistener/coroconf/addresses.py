@@ -49,7 +49,7 @@ def is_loopback(text: str) -> bool:
 
 
 def unfit(text: str) -> str:
-    """Return the reason why no node can have this ring address; "" if the address is usable."""
+    """Return the reason why this address cannot be a node's ring address, or "" if the address is usable."""
     address = parsed(text)
     if address is None:
         return ""

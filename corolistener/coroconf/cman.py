@@ -141,7 +141,7 @@ def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
 
 
 def _known(attributes: Values, section: str) -> Values:
-    """Remove and return the attributes that are keys of this section of corosync.conf."""
+    """Remove and return the attributes that are also valid keys in the given section of corosync.conf."""
     return {key: attributes.pop(key) for key in list(attributes) if key in KNOWN[section] - OBSOLETE and key[:4] != "rrp_"}
 
 
@@ -254,8 +254,7 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
 
 
 def _call(work: _Work, device: Element) -> Values:
-    """Return the agent options that cman's fence daemon used: the attributes of the <fencedevice> and of
-    the node's <device>."""
+    """Return the options that cman passed to the fence agent: the attributes of <fencedevice> and of the node's <device>."""
     name = device.get("name")
     shared = next((each for each in work.root.findall("fencedevices/fencedevice") if each.get("name") == name), None)
     if shared is None or not shared.get("agent"):

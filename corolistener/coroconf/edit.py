@@ -127,9 +127,9 @@ def _step(document: Document) -> bytes:
 
 
 def _model_entry(document: Document, section: Section) -> Line:
-    """Return a line whose formatting a new entry in this section should copy.
+    """Return a line that serves as the formatting template for a new entry in this section.
 
-    The template is the section's last entry. If the section has no entries, it is a line indented one level deeper than the
+    The template is the section's last entry. In a section without entries, the template is indented one level deeper than the
     section's opening line.
     """
     if section.entries:

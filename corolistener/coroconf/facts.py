@@ -19,8 +19,7 @@ TOKEN_COEFFICIENT_MS = 650
 """corosync's default for totem.token_coefficient: the ms added to the token timeout for each node beyond the second."""
 PRIO_MAX = 2**31 - 1
 VERSION_MAX = 2**53 - 1
-"""The highest config_version that we accept. corosync allows 64 bits, but 53 bits leave headroom and are
-exact as a JSON number."""
+"""The highest config_version that we accept. corosync allows 64 bits, but a JSON number is exact only up to 53 bits."""
 NODEID_MAX = 2**32 - 1
 LINKS = 8
 """The maximum number of links: corosync 3 has links 0 to 7."""
@@ -139,7 +138,7 @@ def read_node(document: Document, section: Section) -> NodeFacts:
 
 
 def without_nodeid(document: Document) -> dict[int, str]:
-    """Return an error text with a suggested id for each node without nodeid, keyed by the line of its section."""
+    """Return an error message for each node that has no nodeid, keyed by line number. Each message suggests an id."""
     nodes = document.sections("nodelist.node")
     taken = {node.get("nodeid") for node in nodes}
     free = (number for number in count(1) if str(number) not in taken)

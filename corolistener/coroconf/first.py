@@ -9,7 +9,7 @@ from corolistener.coroconf.rewrite import with_node_edited, with_node_removed
 from corolistener.coroconf.tree import parse
 
 PRIORITY = 100
-"""The priority of the first node. Nodes that join have priority 0, so the first node stays master."""
+"""The priority of the first node. Nodes that join later get priority 0, so the first node stays master."""
 
 
 def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str], path: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Adapts the corosync.conf of a cluster that has run without corolistener."""
+"""Adapts the corosync.conf of an existing cluster for use with corolistener."""
 
 from corolistener.coroconf.addresses import parsed
 from corolistener.coroconf.edit import remove
@@ -51,10 +51,10 @@ def _wrong_votes(document: Document) -> Problem | None:
 
 
 def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]) -> Document:
-    """Give each unnamed node a name: its first ring address if that is a host name, else its host name in `known`.
+    """Add names to unnamed nodes. The name is the first ring address if that is a host name; otherwise it comes from `known`.
 
-    Other nodes stay unnamed. A guessed name could do harm, because corosync identifies the local node by first looking for the
-    machine's host name in the nodelist.
+    If neither source has a name, the node stays unnamed. Guessing is unsafe, because corosync identifies the local node by
+    first looking for the machine's host name in the nodelist.
     """
     nodes = read_facts(document).nodes
     taken = {word for node in nodes for word in (node.name, *node.addresses)}

@@ -2,17 +2,17 @@
 
 Joining the five pieces of a `Line` restores the original bytes. corosync uses only `name` and `value`. Its parsing rules are:
 
-- corosync reads with fgets into 512 bytes: a line has at most 510 bytes before its newline, including a carriage return.
-- A line is a C string, so it ends at a NUL byte. A line with a NUL seems to have no newline, and is refused as too long. This
-  does not apply to a last line without newline. If the NUL is the first byte, the line is blank.
+- corosync reads with fgets into a 512-byte buffer. So a line has at most 510 bytes before its newline, including any CR.
+- A line is a C string, so it ends at a NUL byte. corosync then finds no newline, and rejects the line as too long. There are
+  two exceptions: a last line without a newline is accepted, and a line that starts with NUL counts as blank.
 - One carriage return before the newline belongs to the line ending. Blanks and tabs before it are removed.
-- `#` starts a comment only as the first byte that is not blank. In a value it is part of the value.
-- If the rest contains `{`, the line opens a section. Else, if it contains `:`, it is a key. Else `}` closes a section.
-- Nothing may follow `{`. A line with `}` must contain nothing else. A value may be empty and may contain `:`, `}` and `#`.
-- Colons at the end of a section's name are removed (`totem: {` opens `totem`), but its first byte always stays.
+- `#` starts a comment only if it is the first non-blank byte of the line. A `#` in a value is part of the value.
+- A line with `{` opens a section. Otherwise, a line with `:` sets a key. Otherwise, a line with `}` closes a section.
+- Nothing may follow `{`. A closing `}` must be alone on its line. A value may be empty and may contain `:`, `}` and `#`.
+- Trailing colons are removed from a section name (`totem: {` opens `totem`). The first byte of the name is never removed.
 
-Later versions differ in two points: they treat a byte 0xA0 as a blank (which damages some UTF-8 letters), and refuse an empty
-key.
+Later versions of corosync differ in two ways. They treat the byte 0xA0 as a blank, which damages some UTF-8 letters. They also
+reject an empty key.
 """
 
 import codecs

@@ -40,14 +40,15 @@ def warning(line: int, code: str, text: str) -> Problem:
 
 
 def info(line: int, code: str, text: str) -> Problem:
-    """Return a Problem that is only information."""
+    """Return a Problem with the severity INFO."""
     return Problem(Severity.INFO, line, code, text)
 
 
 def line_of(document: Document, path: str) -> int:
     """Return the line number of the last (effective) entry for `path`.
 
-    If the key is not set, return the opening line of the last section in which it belongs, or 0 if there is no such section.
+    If the key is not set, return the opening line of the section that should contain the key. If that section occurs several
+    times, the last occurrence is used. If the section is missing, return 0.
     """
     entry = document.entry(path)
     if entry is not None:

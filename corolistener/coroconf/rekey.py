@@ -10,13 +10,13 @@ from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 
 MISS_COUNT, AT_ONCE = "totem.miss_count_const", "1"
-"""MISS_COUNT names the setting for how many token rotations corosync waits before it requests a missing message. AT_ONCE is the
-value that this setting needs during a key change."""
+"""MISS_COUNT is the name of a corosync setting: the number of token rotations before a missing message is requested again.
+During a key change, this setting must have the value AT_ONCE."""
 ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, so that the new key or cipher does not split the ring; you may set it back"
 
 
 def changes_crypto(before: Document, after: Document) -> bool:
-    """Return whether corosync may encrypt or authenticate differently after it has reloaded `after`."""
+    """Return whether reloading the file `after` may change corosync's encryption or authentication."""
     keys = ("totem.key", "totem.keyfile", "totem.crypto_model")
     return crypto(before) != crypto(after) or any(before.get(key) != after.get(key) for key in keys)
 

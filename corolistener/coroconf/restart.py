@@ -31,7 +31,7 @@ def changed(before: Document, after: Document) -> list[str]:
 
 
 def outdated(document: Document, running: Mapping[str, object]) -> list[str]:
-    """Return the settings whose value in the running corosync (cmap) differs from the file."""
+    """Return the settings that have different values in the running corosync (cmap) and in the file."""
     paths = [path for path in NAMED if path.startswith("totem.")]
     return [path for path in paths if _value(document.get(path), path) != _value(running.get(path), path)]
 
@@ -50,6 +50,6 @@ def _value(value: object, path: str) -> str:
 
 
 def _of_links(document: Document, path: str) -> dict[str, str]:
-    """Return the values of a setting that are not the default, by link."""
+    """Return the value of a per-link setting for each link. Links that use the default value are omitted."""
     key, links = path.removeprefix(f"{LINK}."), document.sections(LINK)
     return {link.get("linknumber") or "0": value for link in links if (value := link.get(key)) and value != DEFAULTS.get(path)}

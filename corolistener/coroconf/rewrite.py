@@ -39,7 +39,7 @@ class NodeSpec:
 
 
 def with_version(data: bytes, version: int, path: str = "corosync.conf") -> bytes:
-    """The file with this totem.config_version. The key, and the totem section, are added if they are missing."""
+    """Return the file with totem.config_version set to `version`. The key and the totem section are added if missing."""
     document = _with(parse(data, path), "totem", "config_version", str(version))
     document.integer("totem.config_version", 0, VERSION_MAX)
     return document.to_bytes()
@@ -129,7 +129,7 @@ def _with(document: Document, name: str, key: str, value: str) -> Document:
 
 
 def _section(document: Document, nodeid: int) -> Section:
-    """The node's section. Raises ConfigError if there is none, or if the file is not valid."""
+    """Return the node's section. Raises ConfigError if the node is not listed, or if the file is invalid."""
     node = read_facts(document).node(nodeid)
     if node is None:
         raise ConfigError(document.path, 0, f"no node {nodeid} in the nodelist")
@@ -152,7 +152,7 @@ def _checked(before: Document, after: Document) -> Document:
 
 
 def _counted(document: Document, before: Facts) -> Document:
-    """Adapt expected_votes and two_node to the changed nodelist. Raises ConfigError if the file is not valid now."""
+    """Update expected_votes and two_node after a change of the nodelist. Raises ConfigError if the result is invalid."""
     after = read_facts(document)
     votes = sum(node.votes for node in after.nodes) - sum(node.votes for node in before.nodes)
     if before.expected_votes is not None and votes:

@@ -9,7 +9,8 @@ from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
 UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node.replication", "ihttpd"))
-"""Keys and sections that do not affect how corosync runs. This includes config_version, which corosync only compares."""
+"""Keys and sections that do not affect how corosync runs. This includes config_version, which corosync uses only to detect
+outdated nodes."""
 HARMLESS = UNREAD | {"logging", "totem.miss_count_const"}
 
 
@@ -56,7 +57,7 @@ def same_for_ring(old: bytes, new: bytes) -> bool:
 
 
 def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
-    """Return the items that corosync reads in a section: names with their values or contents, in file order."""
+    """Return the (name, value) pairs of a section in file order, except `ignored`. A subsection becomes a nested list."""
     return [
         (item.name, _read(item, ignored)) if isinstance(item, Section) else (item.key, item.value)
         for item in section.items

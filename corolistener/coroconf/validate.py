@@ -24,7 +24,7 @@ PROVIDER = "corosync_votequorum"
 
 
 def problems(document: Document) -> list[Problem]:
-    """All problems of the file, sorted by line and then by code. A problem of the whole file has line 0."""
+    """Return all problems of the file, sorted by line and then by code. Line 0 means that a problem concerns the whole file."""
     found = [
         *(error(refusal.line, "refused-value", refusal.why) for refusal in refusals(document)),
         *totem_problems(document),
@@ -59,7 +59,7 @@ def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
 
 
 def _remarks(document: Document, found: list[Problem]) -> Iterator[Problem]:
-    """Warn about comments and quotes that corosync reads as part of a value, unless `found` has the same hint for that line."""
+    """Warn about comments and quotes that corosync reads as part of a value. Hints already in `found` are not repeated."""
     told = {(problem.line, problem.text.rpartition("; ")[2]) for problem in found}
     for entry in document.entries():
         why = remark(encoded(entry.value)).removeprefix("; ")

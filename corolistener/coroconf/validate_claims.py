@@ -38,7 +38,7 @@ def claim_problems(document: Document) -> Iterator[Problem]:
 
 
 def _expected(document: Document, nodes: tuple[Section, ...], device: bool) -> Iterator[Problem]:
-    """Report an expected_votes below the sum of all votes, including those of the quorum device."""
+    """Report an error if expected_votes is lower than the sum of all votes, including the votes of the quorum device."""
     expected, everything = number(document, "quorum.expected_votes"), sum(_votes(node) for node in nodes)
     most = everything + (number(document, "quorum.device.votes", max(0, everything - 1)) if device else 0)
     if nodes and 0 < expected < most:

@@ -20,7 +20,7 @@ UNCAST = ("mcastaddr", "broadcast")
 """Keys that have an effect only with transport udp."""
 
 Link = Mapping[str, Entry]
-"""The effective entries of one link, by key."""
+"""The settings of one link: maps each key to the entry that takes effect."""
 
 
 def link_problems(document: Document, transport: str) -> list[Problem]:
@@ -124,7 +124,10 @@ def _other(link: Link, key: str, than: int) -> bool:
 
 
 def _multicast(document: Document, link: Link) -> Iterator[Problem]:
-    """Check that udp can send on link 0: by broadcast, or to a multicast group (set, or made from the cluster's name)."""
+    """Check that the udp transport has a destination on link 0: broadcast or a multicast group.
+
+    The group is either set explicitly or derived from the cluster name.
+    """
     group, broadcast = link.get("mcastaddr"), link.get("broadcast")
     if broadcast is not None and broadcast.value == "yes":
         return

@@ -1,4 +1,4 @@
-"""Finds problems in the nodelist, and in the votes that are counted from it."""
+"""Finds problems in the nodelist and in the vote counts."""
 
 from collections.abc import Iterator
 
@@ -52,7 +52,7 @@ def _node(document: Document, section: Section) -> Iterator[Problem]:
 
 
 def _twice(nodes: list[NodeFacts]) -> Iterator[Problem]:
-    """Report ids and names that two nodes have in common."""
+    """Report duplicate node ids and node names."""
     seen: dict[tuple[str, str], int] = {}
     for node in nodes:
         for claim in (("nodeid", str(node.nodeid)), ("name", node.name)):

@@ -118,7 +118,8 @@ def _timers(document: Document, transport: str) -> Iterator[Problem]:
 
 
 def _ping_timeout(document: Document, token: int) -> int:
-    """The shortest knet_ping_timeout of any link, in ms, else knet's default: half the token timeout."""
+    """Return the shortest knet_ping_timeout of all links, in ms. If no link sets it, return half the token timeout, which is
+    knet's default."""
     named = [section.get("knet_ping_timeout") for section in document.sections("totem.interface")]
     given = [int(value) for value in named if value is not None and value.isascii() and value.isdigit()]
     return min(given) if given else token // 2

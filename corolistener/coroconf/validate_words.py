@@ -41,10 +41,8 @@ WORDS = {
     "nozzle": "name ipaddr ipprefix macaddr",
     "ihttpd": "count port",
 }
-"""The keys that corosync, its quorum device or corolistener read, by section, in addition to the keys in RULES.
-
-`port`, `exec_` and `ring` each stand for a series of keys, such as port0, port1 ... (see SERIES).
-"""
+"""The known keys of each section, in addition to the keys in RULES. corosync, its quorum device or corolistener reads these
+keys. `port`, `exec_` and `ring` each stand for a series of keys, such as port0, port1 ... (see SERIES)."""
 KNOWN = {path: frozenset((*words.split(), *RULES.get(path, ()))) for path, words in WORDS.items()} | {
     "totem.interface.member": frozenset(("memberaddr",))
 }
@@ -62,11 +60,11 @@ MEANT = {
     },
     "totem": {"name": "cluster_name", "version_config": "config_version"},
 }
-"""For each section, maps common wrong keys to the intended key. The search for similar words would not find these keys."""
+"""Common wrong key names and their corrections, by section. The search for similar words would not find these corrections."""
 
 
 def word_problems(document: Document) -> Iterator[Problem]:
-    """Report names of keys and sections that no program reads, with the known name that was probably meant."""
+    """Report unknown keys and sections, and suggest the name that was probably meant."""
     yield from _sections(document.root, "")
     for entry in document.root.entries:
         yield from _key(entry, "")
@@ -106,8 +104,10 @@ def _key(entry: Entry, path: str) -> Iterator[Problem]:
 
 @lru_cache(maxsize=4096)
 def _judged(key: str, path: str) -> tuple[bool, str]:
-    """Return (whether `key` is probably a mistake, the message). The message is "" if the key is valid in
-    the section `path`."""
+    """Check a key in the section `path`, and return (mistake, message).
+
+    `mistake` is True if the key is probably mistyped or misplaced. `message` is "" if the key is valid.
+    """
     series = SERIES.fullmatch(key)
     known = KNOWN.get(path, frozenset())
     if key in known or (series is not None and series[series.lastindex or 0] in known):
@@ -124,7 +124,7 @@ def _judged(key: str, path: str) -> tuple[bool, str]:
 
 
 def _nearest(word: str, known: frozenset[str]) -> str:
-    """The known word that is most similar, "" if none is similar."""
+    """Return the most similar known word, or "" if no known word is similar."""
     wanted = word.lower().replace("-", "_")
     likeness = {each: SequenceMatcher(None, each, wanted).ratio() for each in sorted(known)}
     for each in likeness:

@@ -14,7 +14,7 @@ from corolistener.wire.control.programs import barrier_in
 from corolistener.wire.ports import Reached, Withdrawn
 
 WAITING_MOST = 128
-"""Maximum number of barriers at which the programs of one node may wait at a time. Root may use twice as many."""
+"""Maximum number of pending barrier requests on one node. The limit for root is twice as high."""
 End = tuple[int, ...] | RequestRefused
 
 

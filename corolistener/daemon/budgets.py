@@ -44,7 +44,8 @@ READERS = Limits(2048, 1280, 0.1, CLIENT_MOST, 8 * MIB, 16 * MIB, evicts=True)
 PIECE_COST = 200
 """Memory overhead in bytes of each piece of data in an output queue."""
 NOTE_S = 10.0
-"""Minimum seconds between two log lines with the same code and class of clients. A line shows how often the code occurred."""
+"""Minimum seconds between two log lines with the same code, for each class of clients. Suppressed lines are counted, and the
+next line shows the count."""
 SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
 SHARED = ("status", "vms", "plan")
 """Verbs whose answers are cached for SNAPSHOT_S seconds and shared between all unprivileged clients."""

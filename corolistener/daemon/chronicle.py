@@ -72,7 +72,11 @@ class Incident:
 
 
 class Chronicle:
-    """Records the history of one core. `status` returns the answer to the request `status`. `now` returns ms since the boot."""
+    """Records the history of one core.
+
+    - `status`: a callback that returns the answer to the `status` request.
+    - `now`: a callback that returns the ms since boot.
+    """
 
     def __init__(self, core: Questions, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
@@ -122,7 +126,7 @@ class Chronicle:
             loss.master = node if fields["master"] == "True" else loss.master
 
     def flush(self) -> None:
-        """Write the actions and any loss of nodes or of the lease that were collected since the last call."""
+        """Write the data that was collected since the last call: actions, lost nodes and a lost lease."""
         actions, self._actions, loss, self._loss = self._actions, [], self._loss, None
         if loss is not None:
             self._lost(loss)

@@ -1,4 +1,4 @@
-"""Connects the requests that replace cman_tool (docs/cman.md) to a node."""
+"""Sets up the handlers for the requests that replace cman_tool (docs/cman.md)."""
 
 from corolistener.daemon.debugging import Debugging
 from corolistener.daemon.operators import Operators

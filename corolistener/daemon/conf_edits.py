@@ -68,9 +68,9 @@ async def watch(node: Node) -> None:
 
 
 async def _look(node: Node) -> None:
-    """Cache the text of corosync.conf if the file is the version that the core expects.
+    """Check whether corosync.conf was edited by hand.
 
-    Otherwise the file was edited by hand: save the previously cached text to disk, and log the edit.
+    If the file is the expected version, cache its content. Otherwise, save the cached content to disk, and log the edit.
     """
     versions, files = node.config_file.versions, node.core.files
     with contextlib.suppress(ConfigError):

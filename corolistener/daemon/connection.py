@@ -65,7 +65,7 @@ class Connection:
         """The number of bytes of the first queued piece that were already written to the socket."""
         self._unsent_bytes = self._unsent_answers = self._input_bytes = 0
         self._ignored = 0
-        """The number of events and progress reports that were queued since the client last read anything."""
+        """The number of events and progress reports that were queued since the client last read from its socket."""
         self._blocked = self._reading = self._warned = self._ending = self._gone = False
         own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BUFFER)
 
@@ -112,7 +112,7 @@ class Connection:
         self._wake()
 
     def _read(self) -> None:
-        """Read and handle one request, or messages for at most TURN_S seconds."""
+        """Handle input for one time slice. The slice ends after one request, or after TURN_S seconds of port messages."""
         end = time.monotonic() + TURN_S
         while not self.session.paused:
             try:

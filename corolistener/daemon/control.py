@@ -37,8 +37,9 @@ ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
 - ACCEPT_FAILED_S: the pause after a failed accept.
 """
 OWN_DESCRIPTORS = 1024
-"""The lowest file descriptor number for connections to the client socket. Lower numbers are reserved for the daemon, so that
-clients cannot use up the descriptors that the ledger needs, and so that libraries get descriptors low enough for select()."""
+"""The lowest file descriptor number for connections to the client socket. Lower numbers are reserved for the daemon. This
+prevents clients from using up the descriptors that the ledger needs. It also leaves low numbers for libraries that use
+select()."""
 NOT_LOGGED = ("quorum-device", "quorum-device-poll")
 """Admin requests that are not logged, because a program repeats them every few seconds."""
 FULL = encode({"id": None, "error": {"code": "full", "text": "too many connections; `corolistener services` lists them"}})

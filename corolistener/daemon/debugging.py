@@ -1,4 +1,4 @@
-"""Answers the request `debug`, which sets log levels at run time. The levels do not affect the store of events."""
+"""Answers the `debug` request, which sets log levels at run time. The levels do not affect the event store."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ from corolistener.wire.control.arguments import choice_in
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2
 SHOWN_MOST = 1000
-"""Maximum number of characters that a log line shows of an event, and of its actions."""
+"""Maximum length of an event in a debug log line, in characters. The same limit applies to the event's actions."""
 
 
 class Debugging:

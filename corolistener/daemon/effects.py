@@ -1,4 +1,4 @@
-"""Runs the effects' coroutines for the engine. Unless cancelled, an action has exactly one outcome, even after an error."""
+"""Runs the effects' coroutines for the engine. Each action that is not cancelled reports exactly one outcome, even on error."""
 
 import asyncio
 import traceback

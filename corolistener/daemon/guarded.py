@@ -35,7 +35,8 @@ class Guarded:
 
     def __init__(self, state: Path, text: Callable[[VmName, str], bytes], log: Log) -> None:
         self.silent: bool | None = None
-        """True if libvirt's hook did not contact this daemon when the daemon last started a VM. None before the first start."""
+        """True if the daemon's last VM start caused no request from the libvirt hook. None until the daemon has started a
+        VM."""
         self._state, self._text, self._log = state, text, log
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
@@ -66,7 +67,7 @@ class Guarded:
             loop.run_in_executor(self._thread, self._write, wanted)
 
     def sharing(self, disks: tuple[str, ...]) -> tuple[VmName, ...]:
-        """Return the managed VMs that write to one of these disks."""
+        """Return the managed VMs that write to any of the given disks."""
         return tuple(sorted({name for disk in disks for name in self._users.get(disk, ())}))
 
     def _write(self, wanted: dict[VmName, Key]) -> None:

@@ -85,7 +85,7 @@ class History:
 
 
 async def _gently(pieces: Iterator[None]) -> None:
-    """Run the iterator to its end, and sleep after each piece of work."""
+    """Run the iterator to its end. Sleep after each item, to leave the event loop free for other work."""
     done = False
     while not done:
         began = time.thread_time()

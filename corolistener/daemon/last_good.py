@@ -58,10 +58,11 @@ def load(path: str | None) -> tuple[Settings, ConfigError | None]:
 
 
 def daemons_directory(path: str | None) -> str | None:
-    """Return the daemon's run directory when the settings file `path` cannot be loaded; None if the directory is unknown.
+    """Return the daemon's run directory without loading the settings file `path`. Return None if the directory is unknown.
 
-    The default settings file may be readable only by root, because it can contain passwords. For that file, the default run
-    directory is assumed unless another directory is found in the file or in the last valid settings.
+    Ordinary users may be unable to read the settings file, because it can contain passwords. The directory is taken from the
+    last valid settings, or else extracted from the file. If both fail and `path` is the default settings file, the default run
+    directory is assumed.
     """
     kept = _kept(path)
     usual = Paths().run if path in (None, PATH) else None
@@ -69,7 +70,7 @@ def daemons_directory(path: str | None) -> str | None:
 
 
 def run_directory(path: str | None) -> str:
-    """Return the run directory of a daemon with these settings, even if the settings cannot be used."""
+    """Return the run directory that the settings file `path` configures, even if the file is invalid."""
     try:
         return load(path)[0].paths.run
     except ConfigError:

@@ -16,7 +16,7 @@ DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.
 code is stored as the reason."""
 LINES, LINE_MOST = 8, 300
 RECENT_MS = 60_000
-"""When a log entry with a code in DANGERS is stored, the warnings of the preceding RECENT_MS milliseconds are stored too,
+"""A time window in ms. When the reason for a possible reset is stored, the warnings from this window before it are stored too,
 because they may show the cause."""
 
 
@@ -43,13 +43,13 @@ class LastWords:
             self.safe()
 
     def safe(self) -> None:
-        """Delete the stored explanation for a possible reset, because no reset is expected any more."""
+        """Delete the stored reset reason, because the node is no longer at risk of a reset."""
         if self._danger is not None or self._found:
             self._danger, self._found = None, {}
             self._file.put({})
 
     def heard(self, record: Record) -> None:
-        """Update the stored explanation for a possible reset from a log entry. Any thread may call this. Never blocks."""
+        """Examine a log entry, and update the stored reset reason if necessary. Thread-safe, and never blocks."""
         code, danger = record.code, self._danger
         if code in (LOSS, CLUSTER_STATE):
             self._incident = dict(record.fields)["incident" if code == LOSS else "epoch"]
@@ -82,7 +82,7 @@ class LastWords:
 
 
 def _ends_danger(record: Record, danger: Record | None) -> bool:
-    """Whether the log entry shows that no reset is expected: the node has left in an orderly way, or has gained a lease."""
+    """Return whether the log entry ends the risk of a reset: the node has left gracefully, or has gained a lease."""
     if record.code == "stopped":
         return ("kept", "False") in record.fields and (danger is None or danger.code == DANGERS[0])
     return record.code == NoteCode.LEASE_GAINED.value

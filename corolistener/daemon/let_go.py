@@ -1,7 +1,7 @@
-"""`corolistener let-go`: releases the duties of an exited daemon if no new daemon will take them over (safety.md, rule 4).
+"""`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety.md, rule 4).
 
-The command needs no settings, because the daemon has recorded everything that it may hold (effects/held). systemd runs the
-command whenever the daemon exits (ExecStopPost=). The command does nothing if the next daemon process will take over.
+systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
+over. The command needs no settings, because the daemon has recorded its duties in a file (effects/held).
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class Programs:
 
 
 def run(path: str | None, after_stop: bool) -> int:
-    """Return the exit status: 1 if something could not be released, 0 if nothing is held or the next process takes over."""
+    """Run `let-go`. Return the exit status 1 if a duty could not be released, and 0 otherwise."""
     directory = last_good.run_directory(path)
     held = left(directory)
     if held is None:
@@ -65,14 +65,13 @@ def run(path: str | None, after_stop: bool) -> int:
 
 
 def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
-    """Return True if no daemon process will take over the duties, according to systemd (systemd.exec(5), "SERVICE_RESULT").
+    """Return True if no new daemon process will take over. Uses systemd's variables (systemd.exec(5), "SERVICE_RESULT").
 
     - `waiting`: systemd's pending jobs, by unit.
-    - `took_over`: the invocation id of the daemon run that last recorded the duties.
+    - `took_over`: the invocation id of the last daemon process that recorded its duties.
 
-    If a later run fails before recording the duties, that is the second failure in a row, and the next run would fail for the
-    same reason. If a later run is stopped before recording the duties, the run has not failed, but systemd starts no new
-    process.
+    A later process may exit before it records its duties. If that process failed, it is the second failure in a row, so the
+    next start would probably fail too. If that process was stopped, systemd starts no new process.
     """
     job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"

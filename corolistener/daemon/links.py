@@ -1,8 +1,8 @@
-"""Reports which nodes have a connected corosync link to this node, and which links the other nodes have.
+"""Monitors corosync's links: between this node and its peers, and among the peers.
 
-A connected link shows that a node is alive, for example while the core waits for the node or after a fence agent has reported
-it as "off". If two nodes have no link to each other but both reach a third node, corosync cannot form a stable ring
-(core/membership/connectivity).
+A connected link shows that a node is alive. This matters while the core waits for the node, and after a fence agent has
+reported the node as "off". The links among the peers reveal partial connectivity: two nodes cannot reach each other, but both
+reach a third node. corosync cannot form a stable ring in that case (core/membership/connectivity).
 """
 
 import asyncio
@@ -19,7 +19,8 @@ from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 
 BUSY_S, AGAIN_S = 1.0, 0.01
-"""Seconds for which requests to a busy corosync are retried, and seconds between two attempts."""
+"""BUSY_S is the total time for retrying a request while corosync is busy. AGAIN_S is the pause between two attempts. Both
+are in seconds."""
 LOOK_S = 1.0
 PREFIX = "stats.knet.node"
 
@@ -51,7 +52,7 @@ def _connected(counters: Cmap, key: str) -> bool:
 
 
 async def linked(node: NodeId) -> bool:
-    """Whether knet has a connected link to the node. Raises EffectError as `linked_nodes` does."""
+    """Return whether knet has a connected link to the node. Raises EffectError if corosync does not report the link state."""
     return node in await detached(linked_nodes)
 
 
@@ -73,7 +74,7 @@ class Links:
             await self.look()
 
     async def look(self) -> None:
-        """Check the link to each node that the core is waiting for, once."""
+        """Poll the links to the nodes that the core is waiting for."""
         found: tuple[NodeId, ...] = ()
         if awaited := set(self._awaited()):
             with contextlib.suppress(EffectError):
@@ -111,7 +112,7 @@ class Survey:
                 self._told = None
 
     async def look(self) -> None:
-        """Check the links once. If corosync does not run here, all nodes that answer count as linked to this node."""
+        """Poll the links once. If the local corosync is down, every node that answers counts as linked to this node."""
         links = {each.node: each.hears for each in await detached(self._answers)}
         try:
             links[self._me] = await detached(linked_nodes)

@@ -65,7 +65,7 @@ def _roff() -> Iterator[str]:
 
 
 def escaped(text: str) -> str:
-    """Escape text for man(7): keep backslashes and hyphens, and let no line begin with a control character."""
+    """Escape backslashes and hyphens for man(7), and prevent the text from being read as a roff command."""
     text = text.replace("\\", "\\e").replace("-", "\\-").replace("`", '"')
     return f"\\&{text}" if text.startswith((".", "'")) else text
 

@@ -119,7 +119,8 @@ async def _live(
     wrong: ConfigError | None,
     early: Sequence[bool],
 ) -> int:
-    """Run the daemon on the event loop. `wrong` is the settings file's error if the last valid settings are used instead."""
+    """Run the daemon on the event loop. If the settings file is unusable, `wrong` is the error, and `settings` are the last
+    valid settings."""
     notifier = Notifier()
     _say_started(settings, me, cluster, log)
     node = Node(settings, me, cluster, log, notifier, device, kept)
@@ -163,7 +164,7 @@ async def _live(
 
 
 def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:
-    """Return the coroutines that run as long as the daemon, by name."""
+    """Return the daemon's permanent background coroutines, by name."""
     return {
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
@@ -184,7 +185,7 @@ async def _ended(tasks: Sequence[asyncio.Task[None]]) -> list[BaseException | No
 
 
 def _begin(node: Node, name: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Start a task that should run as long as the daemon. If the task ends unexpectedly, a bug is logged under `name`."""
+    """Start a permanent background task. If the task ends unexpectedly, a bug is logged under `name`."""
     task = asyncio.create_task(work)
     task.add_done_callback(partial(node.ended, name))
     return task
@@ -213,8 +214,10 @@ async def _remind(node: Node) -> None:
 
 
 def _go_before_others(log: Log) -> None:
-    """Give the loop's thread real-time priority, like corosync: when VMs keep every processor busy, heartbeats, watchdog feeds
-    and takeovers must not be late."""
+    """Give the event loop's thread real-time priority, as corosync does for itself.
+
+    Heartbeats, watchdog feeds and takeovers must be on time even when VMs keep every processor busy.
+    """
     # The objects created so far live as long as the daemon. Freeze them, so that the garbage collector does not spend time
     # scanning them during a takeover.
     gc.collect()
@@ -322,7 +325,7 @@ class _Shell:
         elif self._node.pump.broken is not None:
             self._node.left.set()  # a broken node has released everything, and cannot leave gracefully
         elif self._shutdown.departing:
-            # The node is already leaving: ignore this signal, so that only a second signal aborts the wait for the VMs.
+            # The node is already leaving, and waits for its VMs. Ignore the first signal; a second signal aborts the wait.
             self._shutdown.departing = False
         else:
             self._node.take([LeaveAsked()])
@@ -369,9 +372,9 @@ class _Shell:
 
 
 def restart_job() -> bool:
-    """Whether systemd is restarting this unit: then the next process starts at once and takes over everything.
+    """Return whether systemd is restarting this unit. In that case, the next process starts at once and takes over.
 
-    False if systemd did not start this process (no INVOCATION_ID) or does not answer.
+    Returns False if systemd did not start this process (no INVOCATION_ID), or if systemd does not answer.
     """
     if not os.environ.get("INVOCATION_ID"):
         return False

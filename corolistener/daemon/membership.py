@@ -1,9 +1,9 @@
 """Connects corosync to the event loop: corosync's callbacks become events, and the core's messages go to the CPG group.
 
-After a loss of the connection, the core gets an event at once, and this module reconnects with back-off. Dispatching never
-blocks, and runs in the main thread because cpg_dispatch needs its large stack. Every other call waits for corosync's answer,
-without a timeout if corosync is stopped. So no such call runs in the loop's thread: a hanging corosync must not prevent this
-node from releasing its resources when its lease expires.
+If the connection is lost, the core gets an event at once, and this module reconnects with back-off. Dispatching never blocks.
+It runs in the main thread, because cpg_dispatch needs a large stack. All other calls wait for corosync's answer, and can block
+forever if corosync hangs. These calls run in other threads, so that this node can still release its resources when its lease
+expires.
 """
 
 import asyncio
@@ -169,7 +169,7 @@ class Membership:
         self._connections = 0
 
     async def keep_connected(self) -> None:
-        """Stay connected to corosync until retire(), then only report the group's members. Runs until cancelled."""
+        """Keep the connection to corosync open until cancelled. After retire(), only report the members of the CPG group."""
         failures, told = 0, ""
         while not self._retired:
             try:
@@ -191,10 +191,8 @@ class Membership:
             await asyncio.sleep(ASK_S)
 
     def _failing(self) -> Callable[[Exception], None]:
-        """Return the error callback for the sender thread of the next connection.
-
-        The callback closes that connection, and can be called from any thread.
-        """
+        """Return a thread-safe error callback for the sender thread of the next connection. The callback closes that
+        connection."""
         loop = asyncio.get_running_loop()
         number = self._connections = self._connections + 1
 
@@ -233,7 +231,7 @@ class Membership:
         await asyncio.to_thread(handles.close)
 
     def _watch(self, handle: Handle, take: Callable[[list[Any]], None]) -> None:
-        """Dispatch `handle` whenever it is readable, and once now, because data may have arrived during the connect."""
+        """Dispatch `handle` whenever it is readable. Also dispatch it now, because data may have arrived while connecting."""
 
         def readable() -> None:
             if self._gone.is_set():
@@ -366,7 +364,7 @@ class Membership:
         """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
             await asyncio.to_thread(_renumber, old, new)
-            # The core must receive the new running version before the event about the new file.
+            # Report corosync's new version number now, because the core must receive it before the new corosync.conf.
             self._tell_running(await asyncio.to_thread(handles.running))
 
     async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
@@ -433,10 +431,10 @@ def _run_by_all(values: cmap.Cmap, version: int) -> bool:
 
 
 def _reload(version: int, names: Sequence[str]) -> None:
-    """Request configuration reloads until corosync runs `version`.
+    """Ask corosync to reload its configuration, and retry until it runs `version`.
 
-    The running version is the only reliable sign of success: a reload request can be lost during a ring change, and after
-    failing to read a file, corosync reports "in progress" forever (both seen on 3.1.7).
+    The running version is the only reliable sign of success. A reload request can be lost during a ring change. Also, if
+    corosync fails to read the file, it reports "in progress" forever. Both problems were seen with corosync 3.1.7.
     """
     until = time.monotonic() + RELOAD_S
     with cfg.Cfg() as handle, cmap.Cmap() as values:

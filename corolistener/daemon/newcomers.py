@@ -1,7 +1,7 @@
-"""Checks machines that run `corolistener join`, and adds them to the nodelist (docs/decisions/0023). Removes nodes that have
-left with `corolistener leave --remove`.
+"""Checks machines that run `corolistener join`, and adds them to the nodelist (docs/decisions/0023).
 
-A machine that would harm the cluster, or itself, is refused before anything is changed, and the reason says what to do.
+If joining would harm the cluster or the machine, the request is refused before anything changes. The error message explains how
+to fix the problem. This module also removes nodes that have left with `corolistener leave --remove`.
 """
 
 import asyncio
@@ -31,8 +31,8 @@ NODES_MOST = 16
 CLOCK_S = 10.0
 """Maximum clock difference in seconds. With a larger difference, logs cannot be compared, and certificates may be refused."""
 COMING_S = 60.0
-"""Maximum seconds that a join waits for the previously added node to become a member. Until then, that node raises the expected
-votes without contributing its own vote."""
+"""Maximum seconds that a join waits for the previously added node to become a member. A node that is listed but not yet a
+member increases the expected votes, but does not vote."""
 LEFT_S = 10.0
 """Maximum seconds to wait for a node to disappear from the ring after the node has reported that it left."""
 
@@ -73,7 +73,8 @@ class Newcomers:
     async def dismiss(self, node: NodeId, added: bool) -> None:
         """Remove a node from the nodelist if it is listed. Raises RequestRefused, for example if the node may still run VMs.
 
-        If `added` is True, only a node that `admit` added is removed; a node that an operator added stays.
+        If `added` is True, the removal is refused unless `admit` has added the node. This protects nodes that an operator
+        added.
         """
         if added and node not in self._added:
             raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
@@ -92,7 +93,10 @@ class Newcomers:
         return any(each.id == node and each.member for each in self._node.status().nodes)
 
     async def _listed(self, newcomer: Newcomer) -> NodeId:
-        """Wait until the local corosync.conf lists the machine, and return its node id. This node may store the file last."""
+        """Wait until the local corosync.conf lists the machine, and return the machine's node id.
+
+        The wait is needed because other nodes may store the new file earlier than this node.
+        """
 
         def replaced() -> bool:
             return self._node.core.files().own.id != seen
@@ -125,7 +129,7 @@ class Newcomers:
             raise RequestRefused("no-file", str(error)) from None
 
     async def _arrived(self) -> None:
-        """Wait until the node that was added last is a member, or until COMING_S has passed."""
+        """Wait until the most recently added node is a member, for at most COMING_S seconds."""
         if self._coming is not None:
             node, end = self._coming
             await until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())

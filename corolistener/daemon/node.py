@@ -113,7 +113,7 @@ class Node:
         log.nodes = lambda: self.core.files().own.nodes
 
     async def open(self) -> None:
-        """Open the effects. Give the core the stored ledger, and any duties left by an earlier daemon process since boot.
+        """Open the effects, and pass the stored ledger and the duties of the previous daemon process to the core.
 
         Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
         ledger, because a node must not start with a ledger that it cannot read.
@@ -177,7 +177,7 @@ class Node:
     async def _service_runs(self) -> bool:
         """Return whether the service is running on this node.
 
-        If the hook fails, return False. Otherwise a slave that has no service would make the master wait.
+        If the hook fails, return False. Returning True would make the master wait for a slave that has no service at all.
         """
         try:
             return await self.service.running()
@@ -205,7 +205,7 @@ class Node:
     # Events and timers that run the pump
 
     def take(self, happened: Sequence[Heard]) -> None:
-        """Handle events that have just happened, in this order."""
+        """Handle new events in the given order."""
         self.log.stamp = self._moment()
         for event in happened:
             self.pump.post(event)
@@ -253,7 +253,7 @@ class Node:
         return self.pump.steps > before or self.pump.broken is not None
 
     def ended(self, name: str, task: asyncio.Future[None]) -> None:
-        """Log the end of a task that should never end. If that task fed systemd's watchdog, systemd will restart the daemon."""
+        """Log the unexpected end of a background task. If the task fed systemd's watchdog, systemd will restart the daemon."""
         if not task.cancelled() and not self.left.is_set():
             self.log.say("bug", action=name, why=repr(task.exception()))
 
@@ -368,7 +368,7 @@ class Node:
         self.vms.configure(settings, cluster)
         self.pump.deadlines_ms = self._deadlines_ms()
         self._configure(cluster)
-        # Configure the addresses after the core, because this call may immediately report that the new cloud IP is present.
+        # The core must be configured first, because this call may immediately report that the new cloud IP is present.
         self.addresses.configure(settings.address)
 
     def _deadlines_ms(self) -> dict[LaneKind, int]:

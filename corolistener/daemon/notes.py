@@ -133,10 +133,8 @@ class Log:
         self.write(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()))
 
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
-        """Log a line.
-
-        The line goes to the event store first, so that the store is not missing lines of the log file if the daemon is killed.
-        """
+        """Log a line. It is sent to the event store first, so that the store has every logged line even if the daemon is
+        killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))

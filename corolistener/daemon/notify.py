@@ -55,7 +55,7 @@ class Notify:
             self._programs.close()
 
     def _listed(self) -> list[tuple[Path, str | None]]:
-        """Return the programs in the order of the C locale, each with the reason why it must not run, if any. Blocks."""
+        """Return (program, problem) pairs, sorted as in the C locale. A program with a problem must not be run. Blocks."""
         try:
             paths = [path for path in sorted(self._directory.iterdir(), key=bytes) if not any(map(path.match, IGNORED))]
             return [(path, _objection(path)) for path in paths if path.is_file() and os.access(path, os.X_OK)]

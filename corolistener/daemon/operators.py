@@ -27,9 +27,10 @@ from corolistener.wire.control.vms import plan_frame, vms_frame
 
 Progress = Callable[[Frame], None]
 MAY_S = 1.0
-"""Seconds that `may-start` waits before it refuses: the ledger row that allows the start may still be in flight."""
+"""Seconds that a `may-start` request waits before it is refused. The ledger change that allows the start may still be in
+flight."""
 NUMBERS = ("version", "node", "members")
-"""Fields of a progress report that are whole numbers. All others are text, even if they look like numbers."""
+"""The integer fields of a progress report. All other fields are strings, even if they look like numbers."""
 
 
 class Operators:

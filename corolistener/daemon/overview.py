@@ -9,8 +9,7 @@ Frame = dict[str, Any]
 
 
 def overview(status: Frame, carriers: list[Frame]) -> tuple[Frame, list[Frame]]:
-    """Return the facts about the cluster and a list of facts about each node. Values that change by the clock alone are
-    omitted.
+    """Return facts about the cluster and about each node. Values that change constantly, such as elapsed times, are omitted.
 
     - `status`: the answer to the `status` request.
     - `carriers`: the list of nodes from the answer to the `vms` request.

@@ -1,4 +1,4 @@
-"""The CPG group for port messages and barriers, with its own corosync connection and its own share of event loop time.
+"""Sends port messages and barriers over a separate CPG group, with its own corosync connection and time budget.
 
 Client data travels on the same ring as heartbeats and must not delay them. So only a small window of client data is in flight
 at any time, and the rest is queued in this module.
@@ -27,8 +27,8 @@ from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
 SHARE = 0.2
 """Maximum fraction of the event loop's time for packets and events."""
 WINDOW = 384 * 1024
-"""Maximum bytes of client data, summed over all members, that can be in flight ahead of a heartbeat. Each member may always
-send one message, even if that exceeds the limit."""
+"""Maximum bytes of client data in flight, summed over all members. This limits how long a heartbeat waits behind client data.
+Each member may always send one message, even if that exceeds the limit."""
 PACKET = 64 * 1024
 ENTRY_COST = 256
 """Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
@@ -225,7 +225,7 @@ class PortRing:
             self._lost.set()
 
     def _landed(self, refusal: RequestRefused | None) -> None:
-        """Complete the oldest packet in flight. The sending clients are notified after local listeners have received the
+        """Mark the oldest packet in flight as finished. Its senders are notified after the local listeners have received the
         messages."""
         entries = self._in_flight.popleft()
         self._in_flight_bytes -= sum(entry.size for entry in entries)
@@ -244,7 +244,10 @@ class PortRing:
         self.turns.add(self._receive)
 
     def _receive(self) -> None:
-        """Handle one received value or callback. New data is read from corosync only after the clients got all earlier data."""
+        """Process one received item, or run one pending callback.
+
+        New data is read from corosync only after all earlier data has been passed to the clients.
+        """
         if not self._due and not self._received and not self._dispatch():
             return
         self.turns.add(self._receive)
@@ -295,7 +298,7 @@ class PortRing:
 
 
 def _joined() -> cpg.Cpg:
-    """Return a new handle that has joined the group. Blocks. Raises CsError."""
+    """Connect to corosync, join the CPG group, and return the handle. Blocks. Raises CsError."""
     handle = cpg.Cpg()
     try:
         handle.join(ports.GROUP)

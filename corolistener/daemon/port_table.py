@@ -37,7 +37,7 @@ class BarrierEnded(NamedTuple):
 
 
 Outcome = PortChanged | Arrived | BarrierEnded | Reached
-"""The result of applying a packet or a group change. A `Reached` result is a barrier item that this node must resend."""
+"""The result of applying a packet or a group change. `Reached` means that this node must announce its barrier wait again."""
 
 
 class PortTable:
@@ -68,7 +68,7 @@ class PortTable:
     def apply(self, node: int, packet: Packet) -> list[Outcome]:
         """Update the table with a packet that `node` has sent."""
         found: list[Outcome] = []
-        # Distrust a returning node's packet from an older ring: the node may have been disallowed since it sent the packet.
+        # A returning node's packet is not trusted if it is from an older ring, because the node may now be disallowed.
         trusted = node in self.ports or node == self.me or packet.ring == self.ring
         if trusted:
             found += self._listen(node, packet.ports if packet.allowed else b"")

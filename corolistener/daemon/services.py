@@ -1,4 +1,4 @@
-"""Connects the services for programs to a running node: events, ports, barriers, the quorum device and notify.d."""
+"""Sets up the services for local programs: events, ports, barriers, the quorum device and notify.d."""
 
 from collections.abc import Coroutine
 from functools import partial
@@ -33,7 +33,7 @@ class Services:
         node.stepped.append(self._look)
 
     def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
-        """Return the coroutines that run as long as the daemon, by name."""
+        """Return the permanent background coroutines of these services, by name."""
         return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
 
     def _look(self) -> Outlook:

@@ -13,7 +13,7 @@ Frame = dict[str, Any]
 
 
 class Peer(NamedTuple):
-    """The client's process, from SO_PEERCRED, and the name of the socket that it uses."""
+    """Identifies a client: its process credentials (SO_PEERCRED), and the name of the socket that it connected to."""
 
     pid: int
     uid: int
@@ -42,11 +42,11 @@ class Session:
     peer: Peer
     push: Callable[[Frame], None]
     wake: Callable[[], None]
-    """Makes the connection read again after `paused` has become False."""
+    """A callback that resumes reading from the connection after `paused` has become False."""
     name: str = ""
     subscribed: bool = False
     voter: bool = False
-    """Whether a shutdown of this node waits for the program's answer."""
+    """True if the program votes on shutdowns of this node."""
     ports: set[int] = field(default_factory=set)
     paused: bool = False
     """True while reading from the client is paused, because too many messages are waiting to be sent on the ring."""

@@ -1,4 +1,4 @@
-"""The types of settings: which values each type accepts, and its description in error messages."""
+"""Defines the types of settings. Each type has a validator, and a description for error messages."""
 
 import grp
 import ipaddress

@@ -1,7 +1,7 @@
 """Loads the settings from corolistener.toml. Cloud IP keys that are missing there are read from VMmanager's settings file.
 
-Each key is declared once, below, with its kind and default; conf/corolistener.toml explains the keys. An unknown key, a
-value of the wrong kind and values that contradict each other are ConfigErrors with file, line and the expected value.
+This module declares each key with its type and default. conf/corolistener.toml explains the keys. Unknown keys, values of the
+wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
 """
 
 import sys
@@ -26,8 +26,8 @@ from corolistener.wire.pull import PORT
 PATH = "/etc/corolistener/corolistener.toml"
 """The default settings file. It may be missing."""
 LEASE_SLACK_MS = 500
-"""Safety margin in ms. The shortest lease lasts one membership change, two heartbeats and this margin (docs/safety.md, "The
-numbers")."""
+"""Safety margin in ms. The minimum lease duration is the time for one membership change, plus two heartbeat intervals, plus
+this margin (docs/safety.md, "The numbers")."""
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
 ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
 
@@ -69,7 +69,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Cloud:
-    """[cloud]: the address that follows the master, as written in the file. `Settings.address` is the checked result."""
+    """[cloud]: the unvalidated settings of the cloud IP, which follows the master. `Settings.address` is the validated IP."""
 
     ip: Annotated[str | None, kinds.ADDRESS] = None
     device: Annotated[str, kinds.DEVICE] = "vmbr0"
@@ -135,7 +135,7 @@ class Vmmgr:
 
 @dataclass(frozen=True, slots=True)
 class Fencing:
-    """[fencing]: the accepted proofs, and durations. docs/safety.md explains the durations.
+    """[fencing]: the accepted kinds of proof, and the timeouts. docs/safety.md explains the timeouts.
 
     If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
     """
@@ -158,7 +158,7 @@ class Fencing:
 
 @dataclass(frozen=True, slots=True)
 class Agent:
-    """One [[fencing.agent]]: a program that can switch off each of `nodes` (ids or names), and the options that it reads.
+    """One [[fencing.agent]]: a program that can switch off the `nodes` (ids or names), and the options for that program.
 
     In option values, {node} stands for the node's id and {name} for its name. Values may be passwords: never show them.
     """
@@ -190,7 +190,10 @@ class Vms:
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """[control]: the group that may use the client socket (None: only root), and the timeout of the vote on a shutdown."""
+    """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes.
+
+    If `group` is None, only root may use the socket.
+    """
 
     group: Annotated[str | None, kinds.GROUP] = None
     shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000)] = 5000
@@ -269,7 +272,7 @@ class Settings:
         return tuple(hook for hook in hooks if hook is not None)
 
     def facts(self) -> dict[str, str]:
-        """Return the values that every hook gets. With `program` and `settings`, a hook can call corolistener."""
+        """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""
         program = Path(sys.executable).with_name("corolistener")
         return {
             "program": str(program) if program.exists() else program.name,
@@ -293,7 +296,7 @@ class Settings:
         return (*self.hooks(), *mgrctl, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
-        """Return the shortest lease that is longer than a membership change (docs/safety.md, "The numbers")."""
+        """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
         return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
 
     def timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:

@@ -24,11 +24,11 @@ from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.wire.control.cman import Veto, leave_frame, leave_in
 
 VOTE_SHARE = 0.6
-"""The maximum fraction of corosync's shutdown timeout that is spent on the vote when corosync initiates the shutdown. The rest
-of the timeout is reserved for the graceful leave."""
+"""The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
+applies only if corosync initiates the shutdown."""
 END_S, FLUSH_S = 30.0, 0.1
-"""Seconds to wait after the graceful leave: END_S at most for corosync to stop, then FLUSH_S for the last answers to reach the
-clients."""
+"""Waits after the graceful leave, in seconds. END_S is the timeout for corosync to stop. FLUSH_S is a pause that lets the last
+answers reach the clients."""
 NAMES_MOST = 5
 STAYS = "corosync continues, and this node is a member again when corolistener has restarted"
 
@@ -50,7 +50,8 @@ class Shutdown:
         return self._turn.locked() or self._node.core.leaving
 
     async def finished(self) -> None:
-        """Wait until the process may exit: the node has left and, during a staged shutdown, corosync has responded."""
+        """Wait until this node has left, so that the process may exit. In a staged shutdown, also wait for corosync's
+        answer."""
         await self._node.left.wait()
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=END_S)
@@ -72,7 +73,7 @@ class Shutdown:
             raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
         wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
         if wanted:
-            # Check the vote changes now, so that a refusal comes before any program prepares for the shutdown.
+            # Validate the new quorum votes now. If they are refused, no program has prepared for the shutdown in vain.
             vote_plans.steps(self._votes.changeable(), wanted)
         async with self._turn:
             try:
@@ -110,8 +111,8 @@ class Shutdown:
         if not await detached(tracker.vote_is_open):
             return
         if forced and await detached(units.stops_corosync):
-            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree, but keep the daemon running:
-            # the daemon itself stops that unit while a link is missing, and must start the unit again later.
+            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree, but keep the daemon running.
+            # The daemon may have stopped the unit itself because of a missing link. It must then start the unit again later.
             await self.tracker.reply(True)
             return
         if self.begun():

@@ -92,8 +92,10 @@ def find_local_node(settings: Settings) -> tuple[NodeId, Cluster]:
 
 
 def _node_of_corosync(facts: Facts) -> NodeId | None:
-    """Return the node id of the running corosync; None on timeout, or if corosync's cluster, id or address do not match
-    `facts`."""
+    """Return the node id that the running corosync uses.
+
+    Returns None if corosync does not answer, or if its cluster name, node id or address differs from `facts`.
+    """
     try:
         name, nodeid, address = started(_running_node).result(ANSWER_S)
     except (CsError, TimeoutError):
@@ -103,7 +105,7 @@ def _node_of_corosync(facts: Facts) -> NodeId | None:
 
 
 def _running_node() -> tuple[object, object, object]:
-    """Return the cluster name, and the id and first address of this machine, as corosync has read them. Raises CsError."""
+    """Return (cluster name, node id, first ring address) from the running corosync. Raises CsError."""
     with Cmap() as known:
         entry = f"nodelist.node.{known.get('nodelist.local_node_pos')!s}"
         return known.get("totem.cluster_name"), known.get(f"{entry}.nodeid"), known.get(f"{entry}.ring0_addr")

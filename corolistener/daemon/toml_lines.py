@@ -17,9 +17,10 @@ def _parts(dotted: str) -> tuple[str, ...]:
 
 
 def lines_of(text: str) -> dict[tuple[str, ...], int]:
-    """Return the first line of each key and table header, by its path. Line numbers start at 1.
+    """Map the path of each key and table header to the number of its first line. Line numbers start at 1.
 
-    In an array of tables `[[a.b]]` the n-th element (from 0) is the part `str(n)`: ("a", "b", "0", "key").
+    In an array of tables, the path includes the element's index as a string. For example, `key` in the first `[[a.b]]` has the
+    path ("a", "b", "0", "key").
     """
     found: dict[tuple[str, ...], int] = {}
     table: tuple[str, ...] = ()

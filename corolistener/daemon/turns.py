@@ -13,7 +13,8 @@ T = TypeVar("T")
 Work = Callable[[], None]
 
 SAVED_S = 0.004
-"""Maximum seconds of idle time that are credited to later work, so that a single request is not delayed."""
+"""Maximum unused time, in seconds, that a queue can save for later work. This credit lets an occasional request run without
+delay."""
 LOOP_S = 0.00003
 """The event loop's overhead for one time slice, in processor seconds. It cannot be measured from inside the slice."""
 
@@ -33,7 +34,7 @@ class Turns:
         self._arm()
 
     def charge(self, took_s: float) -> None:
-        """Delay the next work item in proportion to processor time that was just used."""
+        """Account for `took_s` seconds of CPU time. The next work item is delayed, so that the queue stays within its share."""
         began = asyncio.get_running_loop().time() - took_s
         self._rests_until = max(self._rests_until, began - SAVED_S) + (took_s + LOOP_S) / self._share
 

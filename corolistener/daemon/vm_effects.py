@@ -113,7 +113,7 @@ class VmEffects:
             self._changed()
 
     def lanes(self) -> dict[LaneKind, Perform]:
-        """Return the effect for each kind of lane. Without a hypervisor, the `vm` lanes have no effect to run them."""
+        """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
         found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self.watchdog.perform}
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
 
@@ -189,7 +189,7 @@ class VmEffects:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 
     def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
-        """Update the list of managed VMs, and pass the VMs' needs to the hypervisor, if the ledger has changed.
+        """If the ledger has changed, update the list of managed VMs, and pass the VMs' requirements to the hypervisor effect.
 
         The list is kept in a file, because the libvirt hook must be able to read it even when no daemon is running.
         """

@@ -23,7 +23,7 @@ class Given(NamedTuple):
 
 
 def read(path: str, names: tuple[str, ...]) -> dict[str, Given]:
-    """Return the values of these names from the file and its drop-ins; empty without a file. Raises ConfigError."""
+    """Return the values of the given settings from the file and its drop-ins; empty if no file exists. Raises ConfigError."""
     found: dict[str, Given] = {}
     for source in [Path(path), *_drop_ins(Path(path + ".d"))]:
         for number, line in enumerate(_lines(source), start=1):

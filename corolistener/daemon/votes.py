@@ -40,7 +40,7 @@ class VoteRequests:
             sessions.register(verb, answer)
 
     def changeable(self) -> Roster:
-        """Return the roster. Raises RequestRefused if votes must not change now."""
+        """Return the list of nodes and their votes. Raises RequestRefused if the votes must not be changed now."""
         roster = self._node.core.roster()
         vote_plans.check_changeable(roster)
         return roster

@@ -73,9 +73,9 @@ class Journal:
 
     @contextlib.contextmanager
     def followed(self, follower: Callable[[Entry], None]) -> Iterator[None]:
-        """Call `follower` with each step of the newer segment, and then with each new step until the context exits.
+        """Pass the journal's steps to the callback `follower` while this context is active.
 
-        `follower` must be quick and must not raise.
+        The callback first gets the steps of the current segment, and then each new step. It must be fast and must not raise.
         """
         for entry in self.newer.entries:
             follower(entry)
@@ -86,7 +86,7 @@ class Journal:
             self._follower = None
 
     def keep(self, core: Core, now: Instant, event: Event, actions: list[Action]) -> None:
-        """Store one step. Call this after the step."""
+        """Record a step after the core has executed it."""
         self.newer.entries.append(Entry(now, event, tuple(actions)))
         if self._follower is not None:
             self._follower(self.newer.entries[-1])
@@ -94,7 +94,7 @@ class Journal:
             self.older, self.newer = self.newer, Segment(snapshot(core.state))
 
     def lines(self, secrets: bool = False) -> Iterator[str]:
-        """Yield the text of a saved journal. `secrets`: include passwords from definitions (see wire.redact)."""
+        """Yield the journal as lines of text. Passwords in VM definitions are masked (wire.redact) unless `secrets` is True."""
         segments = [segment for segment in (self.older, self.newer) if segment is not None]
         yield HEADER
         yield values.dump_line(segments[0].state, secrets)

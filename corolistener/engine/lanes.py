@@ -69,7 +69,7 @@ def preemptible(action: TicketedAction) -> bool:
 
 
 def releases(action: TicketedAction) -> bool:
-    """Return whether this action releases something. It then cancels running and waiting actions that are `preemptible`."""
+    """Return whether this action releases a resource. Such an action cancels the `preemptible` actions in its lane."""
     return isinstance(
         action, KillService | DropAddress | ReleaseLock | StopService | SuspendVm | StopVm | DisarmWatchdog | CancelFence
     )
@@ -84,7 +84,7 @@ def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
 
 @dataclass(slots=True)
 class Lane:
-    """Runs the actions of one effect in order. The lane's methods or the effect call `ended` with each outcome."""
+    """Runs the actions of one effect in order. The callback `ended` receives the outcome of each action."""
 
     effect: Effect
     deadline_ms: int

@@ -93,7 +93,7 @@ class Pump:
         self.post(Finished(ticket, replace(outcome, why=sendable(outcome.why)) if outcome.why else outcome))
 
     def run(self, now: Instant) -> None:
-        """Process all posted events and everything that follows from them."""
+        """Process all posted events, including any new events that the processing generates."""
         try:
             self._run(now)
         except InvariantViolation as violation:
@@ -121,7 +121,8 @@ class Pump:
         self.run(now)
 
     def deadline(self) -> Instant | None:
-        """Return when `pass_time` must be called at the latest, or None."""
+        """Return the time of the next timeout, or None if there is no timeout. The caller must call `pass_time` by that
+        time."""
         if not self.lanes and not self.speech:
             return self.core.next_deadline()
         at = [self.core.next_deadline(), self.send_at, self.speech.looks_again]
@@ -200,7 +201,8 @@ class Pump:
         return self.lanes[name]
 
     def _say(self, message: Message, now: Instant) -> None:
-        """Queue a message for sending. If MOST_SENDING messages wait, drop them and report `SendingLost` to the core."""
+        """Queue a message for sending. If the queue is full (MOST_SENDING), first clear it and report `SendingLost` to the
+        core."""
         if len(self.speech) >= MOST_SENDING:
             self.speech.forget()
             self.post(SendingLost())

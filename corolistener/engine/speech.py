@@ -1,13 +1,14 @@
-"""Sends and receives one node's messages. It splits long messages, limits the bytes in flight, and sends heartbeats first.
+"""Sends and receives one node's messages. Splits long messages, limits the bytes in flight, and sends heartbeats first.
 
-corosync accepts messages of any length, but the messages of all other nodes wait behind a long one. If the MTU of a path has
-become smaller, a large packet does not arrive at all, and the whole ring waits for it. So each node has at most one small
-packet in flight. It sends the next frame when the previous one has been delivered back. Messages keep their order. Only
-heartbeats overtake, because they do not depend on earlier messages.
+corosync accepts messages of any length, but a long message delays the messages of all other nodes. Also, if the path MTU has
+decreased, a large packet never arrives and blocks the whole ring. So each node has at most one small packet in flight. A node
+sends its next frame after it has received its previous frame from the ring. Messages keep their order. Only heartbeats skip the
+queue, because they do not depend on earlier messages.
 
-A message is delivered only when all its parts have arrived. A daemon that joins has missed earlier parts. So whenever a daemon
-may have joined, all members discard incomplete messages and the senders start again. Then every member receives a message at
-the same place in the order. Protocol 1 has no parts: if a daemon in the group uses it, messages are sent whole.
+A message is delivered only when all its parts have arrived. A daemon that joins the group has missed the earlier parts. So
+whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them from the first part. As
+a result, all members receive the messages in the same order. Protocol level 1 does not support parts. If any daemon in the
+group uses that level, messages are not split.
 """
 
 from collections import deque
@@ -32,9 +33,10 @@ PACKET_MOST = BULK_MOST + 290
 """Maximum number of bytes that this node has in flight, including its heartbeat. As one encrypted packet, they fit a path MTU
 of 1000 bytes (measured limit: 830 bytes)."""
 UNKNOWN_MS = 500
-"""How long a long message waits for a new daemon's first message (ms), which shows whether that daemon supports parts."""
+"""Maximum ms that a long message is delayed after a new daemon has joined. The new daemon's first message shows whether that
+daemon supports split messages."""
 TOLD_EVERY = 8
-"""The core gets one `Speaking` event each time this number of parts of a long message has arrived."""
+"""While a long message is arriving, the core gets a `Speaking` event after every TOLD_EVERY parts."""
 ASK_AGAIN_MS = 20
 
 
@@ -184,8 +186,10 @@ class Speech:
 
     @property
     def looks_again(self) -> Instant | None:
-        """The time at which a long message stops waiting to learn the protocol level of new daemons; None if no message is
-        waiting for that."""
+        """Return the time until which the next long message is delayed, or None if no message is delayed.
+
+        A long message is delayed while the protocol level of a new daemon is unknown.
+        """
         if not self.unknown or self.long is not None or not self.waiting or len(self.waiting[0][1]) <= SHORT_MOST:
             return None
         return Instant(max(self.unknown.values()) + UNKNOWN_MS)
@@ -243,7 +247,7 @@ class Speech:
         if part.at == 0:
             heard = self.partial[sender, pid] = Parts(part.number)
         if heard is None or heard.number != part.number or part.at != len(heard.chunks):
-            return None  # a daemon joined after the message's first part: the sender starts again
+            return None  # a daemon has joined in the middle of this message, so the sender will resend all parts
         heard.chunks.append(part.data)
         if not part.last:
             return Speaking(sender, pid) if part.at % TOLD_EVERY == TOLD_EVERY - 1 else None
@@ -264,7 +268,8 @@ class Speech:
     def _group(self, event: GroupChanged, now: Instant) -> None:
         self._forget_departed(event)
         known = bool(self.pid and event.processes)
-        joins = self.me in event.joined and not (known and self.joined)  # otherwise another process of this node joined
+        # If this process is already in the group, the join comes from another process on this node.
+        joins = self.me in event.joined and not (known and self.joined)
         self.joined = (self.me, self.pid) in event.processes if known else self.me in event.members
         if joins:  # this process was not in the group before, so its earlier messages reach no member
             self.forget()

@@ -26,8 +26,8 @@ def answer(status: "Frame") -> "Frame":
 
 
 def table(nodes: "list[Frame]") -> str:
-    """The table defined in behaviour/corolistener.md: right-aligned columns, sorted by id, with equal widths in all rows. A
-    question mark stands for a null."""
+    """Format the node table as specified in behaviour/corolistener.md. Rows are sorted by node id, and columns are
+    right-aligned. A null value is shown as `?`."""
     ordered = sorted(nodes, key=lambda node: int(node["id"]))
     rows = [HEADS, *(tuple("?" if node[key] is None else str(node[key]) for key in KEYS) for node in ordered)]
     longest = [max(len(row[column]) for row in rows) for column in range(len(WIDTHS))]

@@ -12,10 +12,10 @@ from corolistener.errors import PeerError
 from corolistener.ids import NodeId
 
 SHORT_MOST = 340
-"""Maximum size in bytes of an unsplit message or of one part. This size fits a path MTU of 1000 bytes, even with a heartbeat in
-the same packet and the overhead of corosync, knet and encryption."""
+"""Maximum size in bytes of an unsplit message or of one part. Together with a heartbeat and the overhead of corosync, knet and
+encryption, this size fits a path MTU of 1000 bytes."""
 LONG_MOST = 1 << 28
-"""Maximum size in bytes of a message that is joined from parts."""
+"""Maximum size in bytes of a reassembled message."""
 HEAD = struct.Struct(">III")
 
 
@@ -33,7 +33,7 @@ class Part(NamedTuple):
 
 
 def cut(data: bytes, number: int, head: bytes) -> list[bytes]:
-    """Return the frames with the parts of a message. Each frame begins with `head`."""
+    """Compress a message and split it into frames. Each frame begins with `head`."""
     packed = zlib.compress(data, 1)
     room = SHORT_MOST - len(head) - HEAD.size
     total = -(-len(packed) // room)

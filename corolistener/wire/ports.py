@@ -1,4 +1,4 @@
-"""Packets that daemons send each other for the ports and barriers of their clients (docs/decisions/0038), in MessagePack.
+"""The MessagePack packets that daemons exchange for their clients' ports and barriers (docs/decisions/0038).
 
 Newer versions may append fields to each structure.
 """
@@ -21,9 +21,10 @@ class Messages(msgspec.Struct, array_like=True, tag=1):
 
 
 class Reached(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """The sender has reached a barrier, and waits until at least `count` nodes, including all of `nodes`, have reached it.
+    """Announces that the sender has reached a barrier.
 
-    `ticket` identifies the barrier request on the sender.
+    The sender waits until at least `count` nodes have reached the barrier. These must include all of `nodes`. `ticket`
+    identifies the barrier request on the sender.
     """
 
     name: str

@@ -1,6 +1,6 @@
-"""How a node pulls corosync.conf from another node before corosync runs: the frames, and why they can be trusted.
+"""The protocol by which a node fetches corosync.conf from another node before corosync runs, and its security properties.
 
-One TCP connection carries one question. S is the daemon that is asked, C is the client:
+One TCP connection carries one question. S is the server (a daemon), and C is the client:
 
     S -> C   Greeting  server nonce
     C -> S   Question  client nonce, cluster, token id, mac, settings?, newcomer?, events?, leaver?, rotation?
@@ -8,29 +8,30 @@ One TCP connection carries one question. S is the daemon that is asked, C is the
 
 A frame is a 4-byte length (network order) and a msgpack array whose first element names its type. Both sides know a secret: the
 cluster's key (the token id is empty), or a join token, which the token id identifies. One key per purpose is derived from the
-secret. The secret itself signs none of our messages, because corosync may use it for its own purposes:
+secret. Messages are never signed with the secret itself, because corosync may use the secret for its own purposes:
 
     question mac = HMAC-SHA256(question key; server nonce, client nonce, cluster, token id, and newcomer, leaver or rotation)
     answer mac   = HMAC-SHA256(answer key;   the first four, question mac, file, keys)
 
-Every field is preceded by its length. The consequences:
+Every field is preceded by its length. The protocol has these properties:
 
-- Without the secret, a client cannot get the text: the question must match the server nonce of this connection.
+- A client cannot get corosync.conf without the secret, because the question mac covers this connection's server nonce.
 - Replayed frames are useless, because neither a server nonce nor a client nonce is used twice.
 - An answer cannot be reflected or turned into a question, because the keys differ.
-- The text travels unencrypted: it is authenticated, not secret. It is decoded only after its mac was verified.
-- Keys of the cluster travel in answers to a token. They are encrypted with an HMAC-SHA256 keystream (key: derived from the
-  token; input: both nonces and a counter) and covered by the mac. No nonce is used twice, so no keystream is.
-- The settings file of the node travels only if the client asks for it, encrypted in the same way with a key of its own, because
-  it may contain passwords of fence agents. It has a mac of its own.
-- Events of the node's store travel in the same way. Their mac also covers which events the client asked for.
-- A machine that joins describes itself (Newcomer), so that it can be checked and added to the nodelist. The mac covers that.
-- A node that has left permanently asks to be removed from the nodelist (leaver). The mac covers that, too.
-- A key rotation step carries the new keys. They are encrypted in the same way, with the key in use, and covered by the mac.
-- A Refusal is not authenticated: it explains to a person why there was no answer, and no decision depends on it.
+- corosync.conf is authenticated but not encrypted. The client decodes the file only after it has verified the mac.
+- The cluster's keys are sent only to a client with a join token. They are covered by the mac, and encrypted with an
+  HMAC-SHA256 keystream (key: derived from the token; input: both nonces and a counter). Each keystream is unique, because
+  nonces are never reused.
+- The server's settings file is sent only on request. It may contain passwords of fence agents, so it is encrypted in the same
+  way. It has a separate key and a separate mac.
+- Events from the server's event store are protected in the same way. Their mac also covers the client's event filter.
+- A joining machine sends its description (Newcomer), so that the server can check and add it. The question mac covers this.
+- A node that has left permanently asks to be removed from the nodelist (leaver). The question mac covers this too.
+- A key rotation step carries the new keys. They are encrypted in the same way, with the current key, and covered by the mac.
+- A Refusal is not authenticated. It is only shown to the user as an explanation, and no decision depends on it.
 
-An unknown peer can send at most GREETING_MOST, QUESTION_MOST or ANSWER_MOST bytes. Every function that reads raises only
-PeerError, whatever its input. Macs are compared in constant time.
+Frames from an unauthenticated peer are limited to GREETING_MOST, QUESTION_MOST or ANSWER_MOST bytes. The decoding functions
+raise only PeerError, for any input. Macs are compared in constant time.
 """
 
 import base64
@@ -280,7 +281,7 @@ def question(
 
 
 def authentic(question: Question, secret: bytes, greeting: Greeting) -> bool:
-    """Return whether the client knows the secret and has answered this greeting."""
+    """Return whether the question's mac is valid for this secret and this greeting."""
     return hmac.compare_digest(_question_mac(secret, greeting, question), question.mac)
 
 
@@ -319,9 +320,9 @@ def answer(
 
 
 def verified(answer: Answer, secret: bytes, greeting: Greeting, question: Question) -> tuple[File, tuple[Key, ...]]:
-    """Return the file, and the keys that came with it (none without a token).
+    """Verify an answer, and return its file and keys. An answer contains keys only if the client used a join token.
 
-    Raises PeerError unless the sender knows the secret and has answered this question.
+    Raises PeerError if the answer's mac is not valid for this secret and this question.
     """
     mac = _answer_mac(secret, greeting, question, answer.file, answer.keys)
     if not hmac.compare_digest(mac, answer.mac):
@@ -333,8 +334,8 @@ def verified(answer: Answer, secret: bytes, greeting: Greeting, question: Questi
 
 
 def settings_in(answer: Answer, secret: bytes, greeting: Greeting, question: Question) -> bytes:
-    """Return the settings file that came with an answer, empty if none came. Raises PeerError if the sender does not know the
-    secret."""
+    """Decrypt and return the settings file in an answer; empty if the answer has no settings. Raises PeerError if the mac is
+    wrong."""
     return _unsealed(secret, greeting, question, answer.settings, "settings")
 
 
@@ -380,12 +381,12 @@ def _decoded(decoder: msgspec.msgpack.Decoder[T], body: bytes) -> T:
 
 
 def _subkey(secret: bytes, purpose: str) -> bytes:
-    """Return a key for one purpose. It reveals neither the secret nor the key for another purpose."""
+    """Derive a key for one purpose from the secret. The derived key reveals neither the secret nor other derived keys."""
     return hmac.digest(secret, b"corolistener pull 1 " + purpose.encode(), "sha256")
 
 
 def _mac(key: bytes, *parts: bytes) -> bytes:
-    """Return the mac of all parts. Each part has its length in front, so different lists of parts never look the same."""
+    """Return the mac of all parts. Each part is prefixed with its length, so different lists never give the same input."""
     state = hmac.new(key, digestmod="sha256")
     for part in parts:
         state.update(len(part).to_bytes(8, "big"))

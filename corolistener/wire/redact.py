@@ -22,7 +22,7 @@ SECRET = re.compile(
 )
 """Matches a keyword and the secret after it. The secret is quoted (the closing quote may be missing), or ends at a space."""
 TOKEN = re.compile(r"(?<![0-9A-Za-z])(?=[0-9A-Za-z]*[A-Za-z])(?![0-9a-f]+(?![0-9A-Za-z]))[0-9A-Za-z]{32}(?![0-9A-Za-z])")
-"""A join token: 32 letters and digits that are not a checksum."""
+"""Matches a join token: 32 letters and digits. Hexadecimal strings are excluded, because they are checksums."""
 DEFINITION = re.compile(r"<(?:domain|devices|graphics|secret|disk|qemu:)[\s>].*", re.S)
 NUMBER = re.compile(r"\d{1,9}")
 

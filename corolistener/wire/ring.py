@@ -1,7 +1,7 @@
-"""Ring messages: two bytes of magic, the protocol version, the type, then msgpack.
+"""Encodes and decodes ring messages. A message consists of two magic bytes, the protocol version, the type and a msgpack body.
 
-Unknown fields are ignored and missing fields take their default, so versions can be mixed. An unknown type, a wrong field or a
-truncated text raises PeerError and nothing else. The number of a type never changes.
+Unknown fields are ignored and missing fields get their default, so different versions can communicate. An unknown type, an
+invalid field or a truncated message raises PeerError, and never another exception. Type numbers never change.
 """
 
 from dataclasses import replace
@@ -108,7 +108,7 @@ def sendable(text: str) -> str:
 
 
 def encode(message: messages.Message) -> bytes:
-    """Return the bytes of one message, of any length. Raises the errors of msgspec for values that no message can hold."""
+    """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded."""
     if isinstance(message, messages.Proposed):
         number = PROPOSED
         kind = _CHANGE_NUMBERS[type(message.change)]
@@ -124,7 +124,7 @@ def encode(message: messages.Message) -> bytes:
 
 
 def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
-    """Return the message, or the part of a message, in `data`. Raises PeerError for anything else."""
+    """Decode `data` as a message or as one part of a long message. Raises PeerError if the data is invalid."""
     if len(data) < 4 or data[:2] != MAGIC:
         raise PeerError(sender, f"not a message of ours ({len(data)} bytes)")
     if data[2] != VERSION:

@@ -1,7 +1,7 @@
-"""Encodes rows of the ledger as text for the disk, and decodes them: JSON, one object per row.
+"""Encodes and decodes ledger rows for storage on disk. Each row is one JSON object.
 
-Versions can be mixed, as on the ring: missing fields take their default, and additions of later versions are kept
-(core/model/later). The names of the kinds never change.
+Different versions can read each other's rows. Missing fields get their default, and data added by later versions is preserved
+(core/model/later). The names of the row kinds never change.
 """
 
 from collections.abc import Iterable, Iterator
@@ -66,7 +66,7 @@ def decode(kind: str, key: str, text: str) -> Row:
 
 
 def present(rows: Rows) -> Iterator[Row]:
-    """Yield the rows that a change, or a whole ledger, adds or replaces."""
+    """Yield the new and updated rows of a ledger change, or all rows of a whole ledger."""
     yield from rows.placed
     yield from rows.known
     yield from rows.proven

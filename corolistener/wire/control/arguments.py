@@ -31,7 +31,10 @@ def one_line(text: str) -> str:
 
 
 def check(verb: str, args: Frame) -> None:
-    """Raises RequestRefused `bad-request` for an argument that is too large, too long, nested too deep or not valid text."""
+    """Validate a request's arguments. Raises RequestRefused `bad-request`.
+
+    An argument is invalid if it is too large, too long, nested too deeply, or not valid Unicode.
+    """
     for name, value in args.items():
         try:
             _name(name)

@@ -14,8 +14,8 @@ Answers to different ids may arrive in any order. A frame that is not a valid re
 frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
 after that error, because the start of the next frame is unknown.
 
-The table below lists verbs and their arguments. Nodes are given by id, groups by name. All verbs except the last four need
-the admin socket.
+The table below lists verbs and their arguments. Nodes are given by id, groups by name. All verbs in this first table, except
+the last four, need the admin socket.
 
 - The config-* and node-* verbs are cluster-wide transactions. They send progress frames, and return {version, stored, of,
   probation_ms}: the new config_version, how many of the members have stored it, and the period in which the loss of a node or
@@ -61,7 +61,7 @@ the admin socket.
 The manual page corolistener-json(7) describes every key of the last three answers. It is generated from cli/json_keys. Keys are
 stable, and newer versions may add keys.
 
-Membership (behaviour/cman.md). The first three belong to the client socket:
+Verbs for membership (behaviour/cman.md). The first three are also allowed on the client socket:
 
     info             returns the cluster's name, votes and flags
     nodes            returns {nodes}
@@ -113,9 +113,10 @@ MOST = 1 << 20
 PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
 """The highest port number, and the maximum size of one message in bytes."""
 CLIENT_MOST = 96 * 1024
-"""Maximum size in bytes of the JSON in a frame to the client socket: enough for the longest message in base64."""
+"""Maximum size in bytes of the JSON in a frame to the client socket. This is enough for the longest port message in base64."""
 RING_S = 60.0
-"""Seconds that `bind`, `unbind` and `flush` wait for the ring, which delivers nothing while the membership changes."""
+"""Timeout in seconds of `bind`, `unbind` and `flush`. These requests wait for the ring, which delivers nothing during a
+membership change."""
 QUEUED = 128
 """Maximum number of unread events for a client. A client that exceeds this limit is disconnected."""
 RUN_DIRECTORY = "/run/corolistener"

@@ -24,7 +24,8 @@ from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown,
 from corolistener.wire.pull import TOKENS_MOST
 
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
-"""Valid names for a group of VMs. A name is one word in the hypervisor's metadata and on command lines."""
+"""Matches a valid name of a VM group. The name must be a single word, because it is used in the hypervisor's metadata and on
+command lines."""
 NAME_MOST, UUID_MOST = 255, 64
 """Maximum length of a VM's name (bytes) and UUID (characters). Hypervisors use the name as a file name."""
 RANK_MOST = 2**31 - 1
@@ -149,8 +150,10 @@ def change_of(verb: str, args: Frame) -> Change:
 
 
 def _added(args: Frame) -> AddNode | AddNodes:
-    """Return the change that adds the node at `address`, or the nodes at `addresses`. The number of nodes is limited to the
-    number of join tokens that can exist at a time."""
+    """Return the configuration change for a `node-add` request, which has either one `address` or a list of `addresses`.
+
+    One request can add at most TOKENS_MOST nodes, because no more join tokens can be valid at a time.
+    """
     priority, replication = whole_in(args, "priority", PRIO_MAX, 0), _switch(args)
     addresses = args.get("addresses")
     if addresses is None:

@@ -146,7 +146,7 @@ def _capacity(capacity: Capacity | None, free_kib: int) -> Frame:
 
 
 def plan_frame(core: Questions, args: Frame) -> Frame:
-    """Return the answer to `plan`. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
+    """Return the answer to `plan`. Raises RequestRefused if a node is unknown, quorum is lost, or the ledger is not open."""
     drained = args.get("drain") is not None
     if drained == (args.get("lose") is not None):
         raise RequestRefused("bad-request", "plan: either lose or drain is required")
