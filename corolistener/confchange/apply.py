@@ -146,7 +146,7 @@ def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
 
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
-    mend = f"`{commands.push(str(store.path))}` there puts it into force, `config pull --from NODE --force` replaces it"
+    mend = f"`{commands.push(str(store.path))}` on that node applies the edit, `config pull --from NODE --force` discards it"
     return f"{store.path} of node {me} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 

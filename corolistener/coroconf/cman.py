@@ -34,7 +34,7 @@ ADVICE = {
     "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
     "rm": "there is no rgmanager: see [vms], [cloud] and [service] in corolistener.toml(5)",
     "dlm": "dlm_controld reads /etc/dlm/dlm.conf",
-    "expected_votes": "all votes of the nodelist are expected, because a lower number allows two quorate parts",
+    "expected_votes": "the sum of all votes in the nodelist is used, because a lower number allows two quorate partitions",
     "quorum_dev_poll": "with a quorum device, this is quorum.device.timeout",
     "debug_mask": "use `corolistener debug`",
     "transport": "corosync 3 uses knet, which is unicast",

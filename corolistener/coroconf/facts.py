@@ -108,7 +108,7 @@ def _nodes(document: Document) -> tuple[NodeFacts, ...]:
     lists = [each for each in document.sections("nodelist") if any(sub.name == "node" for sub in each.subsections)]
     if len(lists) > 1:
         # corosync numbers the nodes of each nodelist from 0, so the second list would overwrite the keys of the first list.
-        raise document.refuse(lists[1].line, f"a second nodelist with nodes, the first is in line {lists[0].line}")
+        raise document.refuse(lists[1].line, f"only one nodelist may have nodes, and the first is in line {lists[0].line}")
     nodes = tuple(read_node(document, section) for section in document.sections("nodelist.node"))
     seen: dict[int, int] = {}
     for node in nodes:

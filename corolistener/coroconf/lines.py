@@ -100,7 +100,7 @@ def read(raw: bytes, last: bool) -> Line:
     string = raw.split(b"\0", 1)[0]
     at_end = last and not raw.endswith(b"\n") and len(raw) < READ_BYTES
     if string and not string.endswith(b"\n") and not at_end:
-        raise Refused(f"line too long (corosync takes {READ_BYTES - 1} bytes) or a NUL byte in it")
+        raise Refused(f"line too long (corosync reads {READ_BYTES - 1} bytes at most), or it contains a NUL byte")
     text = string.removesuffix(b"\n").removesuffix(b"\r").rstrip(BLANKS)
     bare = text.lstrip(BLANKS)
     if not bare or bare.startswith(b"#"):

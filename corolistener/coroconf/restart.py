@@ -39,9 +39,9 @@ def outdated(document: Document, running: Mapping[str, object]) -> list[str]:
 def advice(paths: Iterable[str]) -> str:
     """Return instructions for the administrator on how to make these settings take effect."""
     paths = tuple(paths)
-    text = f"corosync takes over {', '.join(paths)} only when it starts: `systemctl restart corosync` on every node"
+    text = f"corosync applies {', '.join(paths)} only when it starts: `systemctl restart corosync` on every node"
     if apart := [path for path in paths if path in APART]:
-        return f"{text}, on all at once: nodes with another {' or '.join(apart)} cannot communicate, so all VMs pause"
+        return f"{text}, all at once: nodes that differ in {' or '.join(apart)} cannot communicate, so all VMs pause"
     return f"{text}, one after the other"
 
 

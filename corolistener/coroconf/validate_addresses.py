@@ -98,4 +98,4 @@ def _families(document: Document, nodes: tuple[Section, ...]) -> Iterator[Proble
                 wanted = "an IPv6 address, or ip_version: ipv4" if needed == "IPv6" else "an IPv4 address, or ip_version: ipv6"
                 yield error(entry.line, "node-family", f"an {found} address, but {reason}: write {wanted}")
             elif found != first:
-                yield error(entry.line, "node-family", f"an {found} address, but link {link} begins with {first}")
+                yield error(entry.line, "node-family", f"an {found} address, but the first address of link {link} is {first}")

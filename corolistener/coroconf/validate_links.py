@@ -70,14 +70,14 @@ def _ignored(document: Document, section: Section, transport: str) -> Iterator[P
     nodelist = document.sections("nodelist.node")
     for entry in section.entries:
         if entry.key == "bindnetaddr" and nodelist:
-            yield warning(entry.line, "bindnetaddr", "ignored beside a nodelist: the ring address is used")
+            yield warning(entry.line, "bindnetaddr", "ignored because there is a nodelist: the ring address is used")
         elif entry.key in UNCAST and transport in ("knet", "udpu"):
             yield warning(entry.line, entry.key, f"ignored: {_sends_none(document, transport)}")
         elif entry.key == "ringnumber":
             yield warning(entry.line, "ringnumber", "ignored: corosync 3 calls it linknumber")
     for member in section.subsections:
         if member.name == "member" and nodelist:
-            yield warning(member.line, "member", "ignored beside a nodelist")
+            yield warning(member.line, "member", "ignored because there is a nodelist")
 
 
 def _sends_none(document: Document, transport: str) -> str:
@@ -86,7 +86,7 @@ def _sends_none(document: Document, transport: str) -> str:
     A file without totem.transport gets its own message, because it may come from corosync 2, where the default was udp.
     """
     if document.get("totem.transport") is None:
-        return "without totem.transport corosync 3 uses knet, which sends no multicast: write transport: udp for that"
+        return "without totem.transport corosync 3 uses knet, which sends no multicast: for multicast, write transport: udp"
     return f"transport {transport} sends no multicast, only transport udp does"
 
 

@@ -68,7 +68,9 @@ def _links(document: Document, sections: tuple[Section, ...]) -> Iterator[Proble
     links = [tuple(link for link in range(LINKS) if section.get(f"ring{link}_addr")) for section in sections]
     for section, own in zip(sections, links, strict=True):
         if own and own != links[0]:
-            yield error(section.line, "node-links", f"links {_words(own)}, but the first node has {_words(links[0])}")
+            yield error(
+                section.line, "node-links", f"this node has links {_words(own)}, but the first node has {_words(links[0])}"
+            )
         if len(own) > 1 and transport in ("udp", "udpu"):
             yield error(section.line, "node-links", f"transport {transport} has one link only")
         if section.get("name") is not None:
@@ -88,7 +90,7 @@ def _votes(document: Document, nodes: list[NodeFacts]) -> Iterator[Problem]:
     total = sum(node.votes for node in nodes)
     votes = total + (number(document, "quorum.device.votes") if document.get("quorum.device.model") else 0)
     if expected and expected != votes:
-        why = f"expected_votes is {expected} and overrides the nodelist, whose votes are {votes}"
+        why = f"expected_votes is {expected} and overrides the sum of the votes, which is {votes}"
         yield warning(line_of(document, "quorum.expected_votes"), "expected-votes", why)
     if number(document, "quorum.two_node") and len(nodes) > 2:  # a single node may set two_node, so that a second can join
         why = f"two_node is for two nodes, the nodelist has {len(nodes)}"

@@ -36,7 +36,7 @@ class Barriers:
                 if name in self._waiting:
                     raise RequestRefused("address-in-use", f"another program of this node waits at barrier {name}")
                 if len(self._waiting) >= WAITING_MOST * (2 if request.session.peer.privileged else 1):
-                    raise RequestRefused("busy", f"programs of this node wait at {len(self._waiting)} barriers already")
+                    raise RequestRefused("busy", f"programs on this node already wait at {len(self._waiting)} barriers")
                 return {"nodes": await self._wait(Reached(name, next(self._tickets), count, () if count else members))}
         except TimeoutError:
             raise RequestRefused("timeout", f"not all nodes have reached barrier {name} in {limit_s:g} s") from None

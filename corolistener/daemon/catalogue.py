@@ -104,7 +104,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "corosync-foreign": Entry(
         WARNING,
-        "The running corosync is not in the cluster set in corosync.conf. Nothing may run here until corosync restarts.",
+        "The running corosync does not match the cluster in corosync.conf. Nothing may run here until corosync restarts.",
         "Run the command shown in the log entry, usually `systemctl restart corosync`.",
         fields=("why",),
     ),
@@ -116,7 +116,7 @@ CATALOGUE: dict[str, Entry] = {
     "corosync-started": Entry(INFO, "The daemon is starting corosync again, after stopping it earlier."),
     "corosync-stopped": Entry(
         ERROR,
-        "This node is stopping corosync: it cannot reach all of the listed members, so it would make the ring unstable.",
+        "This node cannot reach some of the listed members. It stops its corosync, so that the ring stays stable.",
         "Repair the network between the nodes listed in `link-missing`. corosync then starts automatically.",
         fields=("members",),
     ),
@@ -130,7 +130,7 @@ CATALOGUE: dict[str, Entry] = {
     "database-discarded": Entry(
         WARNING,
         "This node's PostgreSQL server had transactions that the new primary never received. They are lost.",
-        "Repeat the last changes in the manager. With synchronous replication this is not needed: they were never confirmed.",
+        "Repeat the last changes in the manager. With synchronous replication, no confirmed change was lost.",
         fields=("transactions", "bytes"),
     ),
     "database-does-not-follow": Entry(
@@ -179,7 +179,7 @@ CATALOGUE: dict[str, Entry] = {
     "farewell": Entry(INFO, "This node is leaving the cluster, and first releases everything that it holds.", fields=("node",)),
     "fence-agent-failed": Entry(
         WARNING,
-        "A fence agent has failed. The daemon tries the next agent, and starts again with the first after the last.",
+        "A fence agent has failed. The daemon tries the next agent, and starts over if all agents have failed.",
         "Test the agent with `corolistener fence --test NODE`.",
         fields=("node", "why"),
     ),
@@ -193,7 +193,7 @@ CATALOGUE: dict[str, Entry] = {
     "fencing": Entry(INFO, "A fence agent is asked to switch a node off.", fields=("node", "tries")),
     "held-not-written": Entry(
         WARNING,
-        "The record of what this node may hold (cloud IP, locks, service) cannot be written to the run directory.",
+        "The daemon cannot write the file in the run directory that lists this node's cloud IP, locks and service.",
         "Free up space in the run directory.",
         fields=("why",),
     ),
@@ -372,7 +372,7 @@ CATALOGUE: dict[str, Entry] = {
     "replication-off-master": Entry(
         WARNING,
         "The master has no replica of the database.",
-        "Bring back a node with a replica, or set up the replication on this one.",
+        "Bring back a node with a replica, or set up replication on the master.",
         fields=("node",),
     ),
     "request": Entry(INFO, "An operator has made the request shown.", fields=("verb", "uid", "pid")),
@@ -410,7 +410,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "service-waits-for-proof": Entry(
         WARNING,
-        "The former master has no daemon but may still run the service. The service starts only after proof that it does not.",
+        "The service is not started until there is proof that it has stopped on the former master, whose daemon is down.",
         "Start the daemon on that node, or make sure that the node is off and run `corolistener fence --confirm NODE`.",
         fields=("former", "minutes"),
     ),
@@ -481,7 +481,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "watchdog-weak": Entry(
         WARNING,
-        "The watchdog can pause together with this node (a VM, or a software watchdog), so it is not accepted as proof.",
+        "The watchdog is not accepted as proof: a virtual or software watchdog can freeze together with the node.",
         "Give the node a hardware watchdog, or read about `weak_watchdogs` in corolistener.toml(5).",
         fields=("why",),
     ),

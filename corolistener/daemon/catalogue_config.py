@@ -33,14 +33,14 @@ CONFIG: dict[str, Entry] = {
     ),
     "config-pull-unavailable": Entry(
         WARNING,
-        "Other nodes cannot fetch corosync.conf from this one.",
+        "Other nodes cannot fetch corosync.conf from this node.",
         "Free the port, or choose another one in `[cluster] pull_port`, on all nodes.",
         fields=("why",),
     ),
     "config-rollback": Entry(
         WARNING,
         "The last change to corosync.conf may have caused the loss of a node or of quorum, so it is rolled back.",
-        "`corolistener config log` shows the change that was rolled back. A loss of quorum does not undo adding a node.",
+        "`corolistener config log` shows the change that was rolled back. An added node is kept even if quorum is lost.",
         fields=("version", "to", "lost", "reason"),
     ),
     "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node.", fields=("version", "sha")),

@@ -34,7 +34,7 @@ HISTORY: dict[str, Entry] = {
     ),
     "last-words": Entry(
         WARNING,
-        "Before this boot, the node was reset, fenced or switched off while it had this problem.",
+        "This node was reset, fenced or switched off. The entry shows the problem that the node had at that time.",
         "`corolistener incident last` shows what all nodes saw.",
         fields=("at", "warnings", "incident", "why"),
     ),

@@ -68,7 +68,7 @@ VMS: dict[str, Entry] = {
     ),
     "vm-memory-discarded": Entry(
         WARNING,
-        "The saved memory of a VM was older than its disks. It was deleted, and the VM has booted.",
+        "The saved memory of a VM was older than its disks. The memory was discarded, and the VM was booted instead.",
         "No action is needed. Memory saved with `virsh managedsave` can be restored only on the same node.",
         fields=("vm", "why"),
     ),
@@ -95,8 +95,8 @@ VMS: dict[str, Entry] = {
     ),
     "vm-paused": Entry(
         WARNING,
-        "A VM was suspended by its user or by an error, not by this node. The log entry shows how many times in a row.",
-        "After an I/O error, free space on its storage. If its user suspended it, `corolistener vm start NAME` resumes it.",
+        "A user or an error has suspended a VM. The field `times` counts the consecutive suspensions.",
+        "After an I/O error, free up space on the VM's storage. If a user suspended the VM, run `corolistener vm start NAME`.",
         fields=("vm", "times", "why"),
     ),
     "vm-placed": Entry(INFO, "A VM was assigned to another node.", fields=("vm", "node", "was", "generation", "why")),

@@ -56,10 +56,10 @@ def run(path: str | None, after_stop: bool) -> int:
     directory = last_good.run_directory(path)
     held = left(directory)
     if held is None:
-        _say("nothing to release: no duties are recorded, or a running daemon holds them")
+        _say("nothing to release: no cloud IP, lock or service is recorded, or a running daemon still manages them")
         return 0
     if after_stop and not ended_for_good(os.environ, jobs(), held.invocation):
-        _say("the next daemon process takes over all duties")
+        _say("the next daemon process takes over the cloud IP, the locks and the service")
         return 0
     return 0 if let_go(directory) else 1
 

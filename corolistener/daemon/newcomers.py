@@ -61,7 +61,7 @@ class Newcomers:
         if await self._place(newcomer) is not None:
             return
         if not adds:
-            why = "no address of this machine is in the nodelist, and the token is only for nodes that `node add` has added"
+            why = "no address of this machine is in the nodelist, and this token cannot add nodes: run `node add` first"
             raise RequestRefused("no-place", why)
         async with self._turn:
             await self._arrived()
@@ -153,7 +153,7 @@ def versions_differ(newcomer: Newcomer) -> str:
     if ours is None or newcomer.corosync.split(".")[:2] == [str(number) for number in ours[:2]]:
         return ""
     shown = ".".join(map(str, ours))
-    return f"it has corosync {newcomer.corosync}, the cluster {shown}: install the same version on all nodes"
+    return f"it has corosync {newcomer.corosync}, but the cluster has {shown}: install the same version on all nodes"
 
 
 def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
@@ -165,9 +165,7 @@ def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
     for node in facts.nodes:
         if node.nodeid != place and names & {node.name, *node.addresses}:
             mend = "change it with `hostnamectl set-hostname NAME`"
-            return (
-                f"its host name {newcomer.name} is that of node {node.nodeid}, and corosync would take it for that node: {mend}"
-            )
+            return f"its host name {newcomer.name} is the name of node {node.nodeid}, so corosync would confuse the two: {mend}"
     links = len(facts.nodes[0].addresses) if facts.nodes else 1
     if place is None and len(newcomer.ring) != links:
         return f"each node of this cluster has {links} ring addresses, one for each link: join with --address A,B"

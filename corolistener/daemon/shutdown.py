@@ -30,7 +30,7 @@ END_S, FLUSH_S = 30.0, 0.1
 """Waits after the graceful leave, in seconds. END_S is the timeout for corosync to stop. FLUSH_S is a pause that lets the last
 answers reach the clients."""
 NAMES_MOST = 5
-STAYS = "corosync continues, and this node is a member again when corolistener has restarted"
+STAYS = "corosync keeps running, and this node rejoins after corolistener has restarted"
 
 
 class Shutdown:
@@ -163,7 +163,7 @@ class Shutdown:
     def _own_veto(self, drain: bool) -> list[Veto]:
         names = self._node.core.vms_in_the_way(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
-        reason = f"managed VMs are here ({shown}), first `corolistener drain {self._node.config.me}`"
+        reason = f"managed VMs are here ({shown}): run `corolistener drain {self._node.config.me}` first"
         return [Veto("corolistener", os.getpid(), reason)] if names else []
 
     def _cancel(self, why: str) -> str:

@@ -15,7 +15,7 @@ from corolistener.effects.pull import TIMEOUT_S, Answered, Pull, PullResult, com
 from corolistener.errors import CorolistenerError
 
 LOOK_S, ASK_AGAIN_S, TELL_AGAIN_S, SOON_S = 2.0, 15.0, 60.0, 2.0
-WAY_OUT = "corosync ends if a peer has a newer corosync.conf: `corolistener config pull`, then `systemctl start corosync`"
+WAY_OUT = "corosync exits if a peer has a newer corosync.conf: run `corolistener config pull`, then `systemctl start corosync`"
 
 
 def answers(node: Node) -> tuple[Answered, ...]:

@@ -70,7 +70,9 @@ class VoteRequests:
         roster, file = self.changeable(), self._node.config_file.versions
         cluster, text = await detached(file.load)
         if cluster.id != roster.config:
-            raise RequestRefused("refused", f"{file.path} is not the file in force: see `corolistener config diff`")
+            raise RequestRefused(
+                "refused", f"{file.path} differs from the cluster's current version: see `corolistener config diff`"
+            )
         return roster, text
 
     async def _votes(self, request: Request) -> Frame:

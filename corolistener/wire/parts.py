@@ -58,5 +58,5 @@ def joined(chunks: list[bytes], sender: NodeId) -> bytes:
     except zlib.error as error:
         raise PeerError(sender, f"parts that do not fit together: {error}") from None
     if not unpacking.eof:
-        raise PeerError(sender, f"parts of a message that is truncated, or is longer than {LONG_MOST} bytes")
+        raise PeerError(sender, f"the reassembled message is truncated, or is longer than {LONG_MOST} bytes")
     return data

@@ -202,7 +202,7 @@ def test_check_of_the_seeds_own_file(make_cluster: MakeCluster) -> None:
     assert code == 1
     assert any("error    corosync.conf: " in line and "version" in line for line in lines), lines
     assert any("corosync.conf: " in line and "provider" in line for line in lines), lines
-    assert any("bindnetaddr" in line or "ignored beside a nodelist" in line for line in lines), lines
+    assert any("bindnetaddr" in line or "ignored because there is a nodelist" in line for line in lines), lines
 
 
 def settings_with(old: str, new: str) -> Callable[[Node], None]:

@@ -168,8 +168,8 @@ def test_push_of_what_corosync_takes_over_only_when_it_starts(make_cluster: Make
     n2 = cluster.node(2)
     n2.corosync_conf = n2.corosync_conf.replace("totem {", "totem {\n\tnetmtu: 1400", 1)
     told = n2.cli("config", "push", CONF).stderr
-    assert "corosync takes over totem.netmtu only when it starts: `systemctl restart corosync` on every node" in told
-    assert "takes over totem.netmtu only when it starts" in n2.cli("check", check=False).stdout
+    assert "corosync applies totem.netmtu only when it starts: `systemctl restart corosync` on every node" in told
+    assert "applies totem.netmtu only when it starts" in n2.cli("check", check=False).stdout
     n2.stop_daemon()  # as `systemctl restart corosync` does: the node leaves gracefully
     n2.stop_corosync()
     n2.start_corosync(wait=True)
