@@ -1,4 +1,4 @@
-"""Calculations for the checkers, independent of the core: majorities of votes, and the nodes on which a VM fits.
+"""Calculates vote majorities and the nodes that have room for a VM. Used by the checkers, and independent of the core.
 
 A checker that reused the core's planner or majority calculation would miss the bugs in that code. For example, a planner that
 refuses every placement would make every stopped VM look correct.
@@ -54,7 +54,7 @@ def _newest(texts: tuple[bytes, ...], machines: tuple[NodeId, ...], initial: Quo
     version = max(cluster_of(text).id.version for text in texts)
     newest = [_listed(text, initial) for text in texts if cluster_of(text).id.version == version]
     nodes = frozenset(machines) & frozenset[NodeId]().union(*(each.nodes for each in set(newest)))
-    return mode(newest)._replace(nodes=nodes)  # files of one version can differ: the most common votes count
+    return mode(newest)._replace(nodes=nodes)  # if files of this version differ, use the most common vote counts
 
 
 @lru_cache(maxsize=512)
@@ -67,8 +67,8 @@ def _listed(text: bytes, initial: QuorumOptions) -> Voters:
 
 @lru_cache(maxsize=512)
 def _valid(newest: Voters, own: Voters) -> Voters:
-    """Return `own` if its votes differ from the newest by at most one, so that their majorities overlap. Otherwise, return
-    the nodes of `own` with the newest votes."""
+    """Return `own` if it differs from `newest` by at most one vote, because their majorities then overlap. Otherwise, return
+    the nodes of `own` with the vote counts of `newest`."""
     apart = sum(abs(newest.votes([node]) - own.votes([node])) for node in newest.nodes)
     return own if apart <= 1 else own._replace(unequal=newest.unequal)
 
@@ -80,8 +80,8 @@ def kept(world: "World", nodes: Collection[NodeId]) -> bool:
 
 
 def irreplaceable(world: "World", nodes: Collection[NodeId]) -> bool:
-    """Return whether `nodes` have a majority of the votes of all nodes that are recorded in any ledger. If so, the rest of the
-    cluster cannot continue without `nodes`."""
+    """Return whether the cluster cannot continue without `nodes`, because they have a majority of the votes. The total includes
+    every node that is recorded in any ledger."""
     known = {node for machine in world.machines.values() for node in machine.memory.ledger.known}
     return voters(world).majority(nodes, known)
 
@@ -93,8 +93,8 @@ def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
     - the nodes recorded in the newest ledger on `disks`;
     - the same nodes plus the nodelist of one corosync.conf, which can be the file of `asked` or of any node in `disks`.
 
-    The votes are those of that file, unless they differ from the newest votes by more than one. A stricter rule would report
-    false violations while the nodelist or the votes change.
+    The vote counts come from that file. If it differs from the newest file by more than one vote, the newest file is used. A
+    stricter rule would report false violations while the nodelist or the votes change.
     """
     if not disks:
         return False
@@ -113,7 +113,7 @@ def most(nodes: tuple[NodeId, ...], device: bool, every: Voters) -> bool:
 def in_most(world: "World", node: NodeId, every: Voters) -> bool:
     """Return whether this node is in an intact ring that has more than half of all votes.
 
-    The total counts the voting nodes in `every`, and always the nodes that are recorded in this node's ledger.
+    The total includes the votes of the nodes in `every` and of all nodes that are recorded in this node's ledger.
     """
     corosync = world.totem.nodes.get(node)
     if corosync is None or not world.totem.lives(corosync.ring):
@@ -139,8 +139,8 @@ def proof(ledger: Ledger, node: NodeId) -> Proven | None:
 def taker(vm_world: "VmWorld", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
     """Return a member with room for this lost VM and for the VMs that must run on the same node; None if no member has room.
 
-    A VM that should be running (`on` in its ledger row) uses capacity on each node that may have an instance of it (`holders`).
-    Other lost VMs use no capacity.
+    If a VM should be running, it uses capacity on every node that may have an instance of it (see `holders`). Other lost VMs
+    are not counted.
     """
     rows = [each for each in ledger.placements.values() if each.on]
     unit = _unit(row, [each for each in rows if _lost(each, members)])
@@ -163,7 +163,7 @@ def _lost(row: Placed, members: Collection[NodeId]) -> bool:
 
 
 def _unit(row: Placed, lost: list[Placed]) -> list[Vm]:
-    """Return the VM and all other lost VMs that must share its node, directly or through a third VM."""
+    """Return the VM and all lost VMs that must run on the same node as this VM, directly or because of a third VM."""
     unit, rest = [row.vm], [each.vm for each in lost if each.vm.name != row.vm.name]
     for vm in unit:  # the list grows during the loop
         near = [each for each in rest if each.together & vm.together]
@@ -173,7 +173,7 @@ def _unit(row: Placed, lost: list[Placed]) -> list[Vm]:
 
 
 def _contradictory(unit: list[Vm]) -> bool:
-    """Return whether two of these VMs, which must share a node, must also run on different nodes."""
+    """Return whether the placement rules conflict: these VMs must share a node, but two of them must be kept apart."""
     groups = [group for vm in unit for group in vm.apart]
     return len(set(groups)) < len(groups)
 

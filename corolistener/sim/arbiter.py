@@ -1,4 +1,4 @@
-"""A virtual quorum device (corosync-qdevice and its arbiter): it votes for one ring at a time, or for none."""
+"""A virtual quorum device (corosync-qdevice and its arbiter): it votes for at most one ring at a time."""
 
 from collections.abc import Callable
 from functools import partial
@@ -23,8 +23,7 @@ class Arbiter:
     - `works`: True if the arbiter is reachable.
     - `tell`: a callback that notifies a node when the votes of its ring have changed.
 
-    The former holder is notified that it lost the vote before another ring gets the vote. A broken ring delivers no more
-    messages.
+    A ring is notified that it has lost the vote before another ring gets the vote. A broken ring delivers no more messages.
     """
 
     def __init__(self, totem: "Totem", heap: Heap, chance: Chance, tell: Callable[[NodeId], None]) -> None:

@@ -1,5 +1,5 @@
-"""Checks that a node whose core has raised an exception keeps its VMs suspended and is not reset by its watchdog (safety.md,
-rule 10)."""
+"""Checks nodes whose core has raised an exception. Their VMs must stay suspended, and their watchdog must not reset them
+(safety.md, rule 10)."""
 
 from typing import TYPE_CHECKING
 

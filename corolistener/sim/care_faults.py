@@ -207,7 +207,7 @@ def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) ->
 
 
 def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
-    """Generate faults that kill some daemons soon after their installation and cut their nodes off.
+    """Generate faults that kill some newly installed daemons and disconnect their nodes from the network.
 
     Often the node's disk hangs as well. The restarted daemon then has no record of the VMs that the killed process reported.
     """

@@ -1,7 +1,7 @@
-"""The safety rules that hold across nodes, checked after every event, and the state that a healed cluster must reach.
+"""Checks the cluster-wide safety rules after every event, and checks that the cluster settles after all faults have ended.
 
-The state of a core is not checked while its daemon is dead, stopped or still catching up. The execution of the service and of
-VMs is always checked (service_checkers, vm_checkers).
+The state of a core is not checked while its daemon is dead, stopped or still catching up. The rules about where the service and
+the VMs run are always checked (service_checkers, vm_checkers).
 """
 
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ COMING_BACK_MS = 7000
 to stop the service."""
 
 JUMP_MOST = 2000
-"""The largest allowed increase of config_version in one step. No run needs more, even after a node was offline."""
+"""The largest allowed increase of config_version in one step. This is enough even for a node that was offline."""
 
 
 class Violated(AssertionError):
@@ -53,8 +53,8 @@ class Checker:
         """Cached digest of each node's replicated state. An entry is valid until the node's core is replaced or the core's
         counter `turns` changes."""
         self.agreeing: dict[NodeId, tuple[NodeId, object, object]] = {}
-        """Avoids repeated state comparisons: for each node, the last peer whose state digest matched, and the cache keys of
-        both digests at that time."""
+        """A cache that avoids repeated state comparisons. For each node, it stores the last peer with the same state digest,
+        and the cache keys of both digests."""
         self.leases = LeaseChecker(world)
         self.claims = ClaimChecker(world)
         self.restarts = RestartChecker(world)
@@ -132,8 +132,8 @@ class Checker:
     def _facts_as_believed(self, able: dict[NodeId, State]) -> None:
         """Check that the core's record of the cloud IP and the service matches their real state on the machine.
 
-        A duty is skipped while its action is in flight. A duty inherited from a former process is skipped until the daemon has
-        checked it again, because actions of that process may have completed in the meantime.
+        The check is skipped while an action on the cloud IP or the service is in flight. After a restart, it is skipped until
+        the daemon has read the real state, because actions of the old process may have completed in the meantime.
         """
         for node, s in able.items():
             machine, duties = self.world.machines[node], s.duties
@@ -182,7 +182,8 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before}: the versions between are lost for ever")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
-        """Check that nodes that have received the same messages have the same replicated state. Only messages may change it."""
+        """Check that nodes have the same replicated state if they have received the same messages. Nothing else may change
+        it."""
         seen: dict[object, NodeId] = {}
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:

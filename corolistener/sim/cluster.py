@@ -48,8 +48,8 @@ def world(
     seed: int | None = None,
     later: Collection[NodeId] = (),
 ) -> World:
-    """Return a simulated cluster with one node per priority, all powered off. Nodes in `later` can be started only after they
-    have been added to the nodelist."""
+    """Return a simulated cluster with a powered-off node for each given priority. Nodes in `later` can be started only after
+    they have been added to the nodelist."""
     options = options or Options()
     file = text(priorities, replication=replication, two_node=options.two_node, quorum=options.quorum, later=later)
     made = World({NodeId(node): file for node in range(1, len(priorities) + 1)}, options, seed)
@@ -61,4 +61,4 @@ def plug_in(world: World, vms: VmOptions | None) -> None:
     """Give the world new checkers, and enable VMs if `vms` is given. Must be called before the simulation starts."""
     if vms is not None:
         world.vm_world = VmWorld(world, vms)
-    world.checker = Checker(world)  # checks VMs only if the VM world already exists
+    world.checker = Checker(world)  # must come last: it checks VMs only if `vm_world` is already set

@@ -19,7 +19,7 @@ PATH = Path("/etc/corosync/corosync.conf")
 
 @lru_cache(maxsize=512)
 def cluster_of(text: bytes) -> Cluster:
-    """Return the cached result of `apply.cluster_of`. The cache helps because most nodes of a world have the same file."""
+    """Return the cached result of `apply.cluster_of`. The cache helps because most simulated nodes have the same file."""
     return apply.cluster_of(text, str(PATH))
 
 

@@ -1,4 +1,4 @@
-"""Executes the daemons' requests to the virtual corosync (the lane `corosync`), and reports the link status to the daemons."""
+"""Executes the actions that daemons send to the simulated corosync, and reports the link status to the daemons."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -38,7 +38,7 @@ def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
 
 
 def start(world: "World", node: NodeId) -> None:
-    """Start the corosync that this node's daemon had stopped."""
+    """Start corosync again after this node's daemon has stopped it."""
     world.machines[node].out = False
     world.start_corosync(node)
 
@@ -73,7 +73,7 @@ def _linked(world: "World", node: NodeId) -> tuple[NodeId, ...]:
 
 
 def _links(world: "World", me: NodeId) -> tuple[tuple[NodeId, tuple[NodeId, ...]], ...]:
-    """Return the links of this node, and the links of each node whose daemon answers this node."""
+    """Return the connected links of this node, and of every other node whose daemon is reachable from this node."""
     answer = [node for node, daemon in world.daemons.items() if daemon.responsive and world.totem.hears(me, node)]
     links = {node: _linked(world, node) for node in {me, *answer}}
     if me not in world.totem.nodes:

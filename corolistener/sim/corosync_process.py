@@ -24,7 +24,8 @@ class Corosync:
     """The process id of this corosync's client."""
     deliver_due: int = 0
     batch: list[None] | None = None
-    """One None for each message, join or leave that is delivered at `deliver_due`. Only length and identity matter."""
+    """Counts the messages, joins and leaves that are delivered together at `deliver_due`, with one None for each. It is a list
+    so that the scheduled callback can share it."""
     news_due: int = 0
     news: int = 0
     alone: bool = True  # True if this corosync has been alone in its ring since it started

@@ -79,7 +79,7 @@ def text(action: Action, renames: Mapping[str, str]) -> str:
 
 
 def play(plan: Plan, renames: Mapping[str, str], notes: bool = True, tell: Callable[[str], None] | None = None) -> Decided:
-    """Play a plan, and return the hash of its decisions. The callback `tell` receives every hashed line.
+    """Simulate the planned run, and return a hash of the cores' decisions. The callback `tell` receives every hashed line.
 
     If `notes` is False, log entries are left out, because their wording may change although no decision changes.
     """

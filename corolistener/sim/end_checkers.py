@@ -1,4 +1,4 @@
-"""Checks that the daemon identifies the same cause for a VM's termination in any order of events (safety.md, rule 14)."""
+"""Checks that the daemon determines correctly why a VM has stopped, whatever the order of the events (safety.md, rule 14)."""
 
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
-    """Return a violation if the daemon restarts a VM that its user shut down on this node and has not asked to start again.
+    """Return a violation if the daemon restarts a VM on this node although the user has shut it down and requested no start.
 
     The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost
     before the shutdown event arrived, the daemon missed the event, so the start is allowed.

@@ -57,10 +57,9 @@ class Executions:
             self.twice.discard(vm)
 
     def overtaken(self, each: Interval, now: int, lag_ms: int = 0) -> bool:
-        """Return whether a manual start raced with a move of the VM, and if so mark the instance as rogue.
-
-        It is a race if the user started the instance so recently that the hypervisor's event may not have reached the daemon.
-        `lag_ms` is the additional delay of that hypervisor's events.
+        """Return whether a user started the VM here just as the cluster moved it away. If so, mark the instance as rogue. This
+        is the case if the start is so recent that the hypervisor's event may not have reached the daemon yet. `lag_ms` is the
+        additional delay of that hypervisor's events.
         """
         if each.by_hand and now <= each.since + NEWS_MS[2] + lag_ms:
             self.now[each.vm][each.node] = replace(each, rogue=True)

@@ -1,4 +1,4 @@
-"""The definition of a kind of fault."""
+"""Defines the `Fault` class, which describes one kind of simulated failure."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,7 @@
 """All faults: what each fault does to a simulated cluster, how it ends, and how its random arguments are chosen.
 
-A random run is an explicit list of `Entry` objects. Playing the list uses the world's random generator, not the generator that
-created the list. So any subset of the list can be replayed on its own.
+A random run is an explicit list of `Entry` objects. The simulation has its own random generator, separate from the generator
+that created the list. So any subset of the list can be replayed on its own.
 """
 
 import re
@@ -293,7 +293,8 @@ def _deaf_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _cut_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Choose the other nodes that are cut off together with the target. At least half of the time, the target is alone."""
+    """Choose which other nodes are cut off together with the target node. In at least half of all cases, there are no
+    others."""
     return tuple(f"n{node}" for node in sorted(dice.sample(nodes, dice.choice((0, dice.randint(0, len(nodes) - 1))))))
 
 

@@ -25,7 +25,7 @@ class Heap:
         self.at(self.now + delay, call)
 
     def fail(self, error: Exception) -> None:
-        """Make `run` raise this error before more time passes."""
+        """Make `run` raise this error before the simulated time advances."""
 
         def call() -> None:
             raise error
@@ -43,7 +43,8 @@ class Heap:
 def collect_seldom() -> None:
     """Run the garbage collector less often. Meant for a process that simulates one large cluster.
 
-    Nearly all objects of such a process live until it exits, yet garbage collection would take a sixth of the run time.
+    Garbage collection would take a sixth of the run time and free very little, because nearly all objects live until the
+    process exits.
     """
     gc.set_threshold(700, 10, 100_000)
 

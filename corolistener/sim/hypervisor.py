@@ -23,7 +23,8 @@ from corolistener.sim.vm_events import EventSource, Tell
 from corolistener.sim.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of, name_of
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
-"""A function that returns another node's hypervisor, or None if it is down or unreachable. Passing True skips both checks."""
+"""A function that returns another node's hypervisor, or None if it is down or unreachable. With the argument True, it always
+returns the hypervisor."""
 
 
 class Hypervisor(EventSource):
@@ -87,7 +88,7 @@ class Hypervisor(EventSource):
             self._go(name, job)
 
     def _prepared(self, name: VmName, job: Job) -> None:
-        """Prepare the migration target. Then the transfer of the memory begins, or the target refuses."""
+        """Prepare the migration target, and begin to transfer the VM's memory unless the target refuses the VM."""
         if job not in self.jobs.get(name, ()) or not isinstance(job.action, MigrateVm):
             return
         if self.frozen or kind_of(job.action) in self.faults:
@@ -107,7 +108,7 @@ class Hypervisor(EventSource):
         self.heap.after(takes, lambda: self._end(name, job))
 
     def _make(self, name: VmName, job: Job) -> None:
-        """Create the instance of a starting VM, still without its generation label. The daemon rereads it after the start."""
+        """Create the instance of a starting VM. It has no generation label yet; the daemon reads the label after the start."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
@@ -149,7 +150,7 @@ class Hypervisor(EventSource):
         return self._apply(action, name, instance)
 
     def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
-        """Apply the action to the VM's own instance, if there is one, and report the change."""
+        """Apply the action to this VM's instance, if the instance exists, and report the change."""
         match action:
             case StartVm() | ResumeVm():
                 if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
@@ -221,7 +222,7 @@ class Hypervisor(EventSource):
         if self.instances.get(name) is instance and instance.running and not self.frozen:
             self.end_by_hand(name)
 
-    # Migration: the memory is copied; then the source instance pauses, the target instance runs, and the source one is removed
+    # Migration: copy the memory, pause the source instance, run the target instance, remove the source instance
 
     def _arrive(self, action: MigrateVm) -> bool:
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
@@ -235,7 +236,7 @@ class Hypervisor(EventSource):
 
     def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
         """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node.
-        With `vm-migrate-both`, that instance runs again, and the cluster must suspend one of the two in time."""
+        With `vm-migrate-both`, the VM runs on both nodes, and the cluster must suspend one instance in time."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
         if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:

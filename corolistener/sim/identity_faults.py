@@ -29,7 +29,7 @@ def _restart(world: "World", node: NodeId) -> None:
 
 
 def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Exclude the VM from adoption in this node's settings, and restart the daemon with them."""
+    """Exclude the VM from adoption in this node's settings, and restart the daemon."""
     if world.vm_world is None:
         return None
     name, hidden = _named(world, node, words[0]), world.vm_world.nodes[node].hypervisor.hidden

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class InstallChecker:
-    """Checks that a newly installed daemon leaves unknown VMs running until it gets its first lease.
+    """Checks that a newly installed daemon does not suspend unknown VMs before it has had its first lease.
 
     A VM is unknown if it has never appeared in a ledger or in a daemon's report. No node can have adopted such a VM, so there
     is no reason to suspend it.

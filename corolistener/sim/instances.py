@@ -12,7 +12,7 @@ from corolistener.wire import values
 
 UUID = "uuid-of-"
 BULKY, BULK = "bulky-", TEXT_MOST
-"""BULKY is the prefix that marks a VM definition as too large to store. BULK is the number of padding bytes added to it."""
+"""A VM definition with the prefix BULKY gets BULK bytes of padding, which makes it too large to store."""
 
 
 @dataclass(slots=True, eq=False)

@@ -1,4 +1,4 @@
-"""A test of large ledgers: the nodes start with different versions of a large ledger, and must synchronize and open it."""
+"""Tests large ledgers. The nodes start with different versions of a large ledger, and must synchronize their replicas."""
 
 from collections.abc import Sequence
 

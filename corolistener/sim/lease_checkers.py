@@ -1,7 +1,7 @@
 """Checks the lease rule, on which all other rules depend (safety.md, "The argument", 1 and 2).
 
 A node's lease is counted from its last confirmed heartbeat. A quorate view that excludes the node can only form after that
-heartbeat. So once such a view has existed for one lease duration, the node's lease must have expired.
+heartbeat. So the node's lease must expire at most one lease duration after such a view has formed.
 """
 
 from typing import TYPE_CHECKING

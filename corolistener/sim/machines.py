@@ -37,7 +37,7 @@ from corolistener.sim.memory import Memory
 
 @dataclass(slots=True)
 class Machine:
-    """The state of a node that outlives its daemon.
+    """The part of a node's state that survives a daemon restart.
 
     - `device`: True if the network device for the cloud IP exists.
     - `hung`: the names of the active faults that block actions.
@@ -53,8 +53,8 @@ class Machine:
     booting: bool = False
     """True if the machine is powered on but its daemon has not started yet."""
     suspended: int = 0
-    """Counts the suspensions of this machine that are in progress or ended recently (within one lease plus one watchdog
-    timeout). A suspension pauses the machine's clock, so the checkers allow its lease and its watchdog to expire late."""
+    """Nonzero while this machine is suspended, and for one lease duration plus one watchdog timeout afterwards. A suspension
+    pauses the machine's clock, so the checkers allow its lease and its watchdog to expire late."""
     went_back: int | None = None
     """The ledger's write count at the time when its file was replaced with an older copy."""
     address: bool = False
@@ -79,8 +79,8 @@ class Machine:
     stop_ms: int = 0
     """The duration of a service stop while a fault slows it down; 0 means the normal duration."""
     unkillable_ms: int = 0
-    """The stop time in ms of a service that survives kills, or 0 if kills work. A kill fails only if the other nodes wait
-    longer than this time for the service to stop."""
+    """The time in ms that an unkillable service needs to stop, or 0 if the service can be killed. The simulator lets a kill
+    fail only if the other nodes wait longer than this time."""
     kills: int = 0
     """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
     able_since: int = 0
@@ -95,18 +95,18 @@ class Machine:
         self.frozen = False
 
     def problems(self, addressed: bool) -> tuple[str, ...]:
-        """Return why this machine cannot take the duties of a master."""
+        """Return the reasons why this machine cannot act as master."""
         device, hook = self.device or not addressed, self.hook
         found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
         return tuple(why for why, wrong in found if wrong)
 
     def found(self) -> HoldingsFound:
-        """Return the duties that a new daemon finds on this machine."""
+        """Return the master's duties (cloud IP, locks, service) that a starting daemon finds still active on this machine."""
         status = (self.service or self.primary) is not self.status_lies
         return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
 
     def let_go(self) -> None:
-        """Release the master's duties, as cli/let_go does when the daemon has exited and will not be restarted."""
+        """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""
         self.address = self.service = self.primary = False
         self.locks.clear()
         self.kills += 1
@@ -142,7 +142,7 @@ def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> 
 
 
 def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) -> Outcome:
-    """Make corosync reload its file, unless the action fails on the disk or corosync refuses the file."""
+    """Make corosync reload corosync.conf, unless the disk operation fails or corosync rejects the file."""
     outcome = conffile.carry_out(machine.disk, machine.id, action)
     if outcome.result is not Result.DONE:
         return outcome
@@ -223,13 +223,14 @@ Begin = Callable[[TicketedAction, Finish], Cancel]
 
 
 class Port:
-    """Connects one lane of actions to the simulator, which determines the duration and the outcome of each action."""
+    """Executes the actions of one lane in the simulator, which determines the duration and the outcome of each action."""
 
     def __init__(self, begin: Begin, heap: Heap) -> None:
         self._begin, self._heap = begin, heap
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        """Begin the action. An error is raised again outside the lane, which would only report a failed action."""
+        """Begin the action. An exception also aborts the simulation, because the lane would only report the action as
+        failed."""
         try:
             return self._begin(action, finish)
         except Exception as error:

@@ -27,7 +27,7 @@ class Memory:
 
     - `full`: True if writes fail.
     - `heard`: the newest version that each other node had announced at the time of the last write.
-    - `doubt`: why the file is not trusted, if its identity markers (effects/ledger_sqlite) reveal a replacement; otherwise ''.
+    - `doubt`: why the file is not trusted, or ''. Set if the file was detectably replaced (see effects/ledger_sqlite).
     - `backups`: earlier contents of the file, oldest first.
     - `backed_up`: True if backups are made.
     """
@@ -61,7 +61,7 @@ class Memory:
     def restore(self, backup: Backup, doubt: str) -> None:
         """Replace the ledger file with a backup.
 
-        `doubt` is the reason that the daemon will get for distrusting the file. Pass '' if the replacement cannot be detected,
+        `doubt` tells the daemon why it must not trust the file. Pass '' if the replacement cannot be detected,
         because the markers that identify the file were restored, too.
         """
         self.was = max(self.was, self.version)

@@ -24,7 +24,7 @@ BUSY_MS = NEWS_MS[2] + 200
 
 
 class Pauses:
-    """Checks the requests for VMs that are paused."""
+    """Checks the daemon's requests to resume paused VMs."""
 
     def __init__(self, world: "World", vm_world: "VmWorld") -> None:
         self.world, self.vm_world = world, vm_world

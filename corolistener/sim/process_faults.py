@@ -1,5 +1,5 @@
-"""Faults of CPG group membership: an unrelated process joins the daemons' group, or the leave of a killed daemon is reported
-only after its successor has joined."""
+"""Faults of CPG group membership: an unrelated process joins the daemons' group, or corosync reports the exit of a killed
+daemon only after the new daemon has joined."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 FIRST_PID = 90_000
 SAYS_MS = 300
 REMEMBERED = 60
-"""The number of recent ring messages from which an unrelated process in the CPG group picks one at random to replay."""
+"""The number of recent ring messages that are kept, so that an unrelated process in the CPG group can replay them."""
 STARTS_MS = 200
 
 

@@ -1,5 +1,5 @@
-"""Checks that a daemon never runs a VM that it has reported as given up, or whose incoming migration is incomplete (safety.md,
-"Promises" and "Moves")."""
+"""Checks that a daemon never runs a VM after reporting that it has given the VM up, or before the VM has completely migrated to
+its node (safety.md, "Promises" and "Moves")."""
 
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,8 @@
 """Checks that a daemon restart does not affect other nodes, VMs or the service (safety.md, rule 22).
 
 A restart is checked only if the cluster was stable and stays stable: the ring is unchanged and quorate, the other members'
-daemons keep running, and the new process starts within `restart_ms`. Whether the cluster stays stable is read from the
-simulator's state, not from the cores under test.
+daemons keep running, and the new process starts within `restart_ms`. The checker reads these conditions from the simulator's
+state, not from the cores under test.
 """
 
 from dataclasses import dataclass
@@ -23,7 +23,7 @@ WATCHED_MS = 15_000
 EARLY_MS = 500
 """A restarted daemon must start this many ms before `restart_ms` expires, because it also needs time to join the group."""
 NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
-"""Reasons for suspending a VM or stopping the service that, in a stable cluster, only the daemon restart can have caused."""
+"""Reasons for suspending a VM or stopping the service. In a stable cluster, only a daemon restart can cause them."""
 
 
 @dataclass(slots=True)
@@ -105,11 +105,11 @@ class RestartChecker:
             return False  # the ring delivers no messages
         if any(world.daemons.get(other) is not was or _disturbed(was) for other, was in each.others.items()):
             return False
-        # After a problem the master may change: a new daemon checks at once whether its node can run the service.
+        # A problem on a node may cause a change of master, because a new daemon checks at once whether it can run the service.
         return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
 
     def _rest(self, able: dict[NodeId, State]) -> None:
-        """Record the daemons in a quorate ring with one settled view and a master. Only their restarts are checked."""
+        """Record the daemons whose ring is quorate and has a settled view and a master. Only their restarts are checked."""
         world = self.world
         self.rested.clear()
         for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():

@@ -1,4 +1,4 @@
-"""The message order of one ring: the messages that nodes have sent, and how many of them each node has received."""
+"""Tracks the messages of one ring in their order, and how many of them each node has received."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -55,7 +55,7 @@ class Ring:
     """One ring and its totally ordered items (messages, joins and leaves).
 
     - `done`: the number of items that each node has received.
-    - `limit`: None while the ring is intact. After the ring broke, the position up to which each node still receives items.
+    - `limit`: None while the ring is intact. In a broken ring, the total number of items that each node will receive.
     - `votes`: the votequorum state of each node.
     """
 

@@ -184,7 +184,7 @@ class Teller(VmVerbs, FaultVerbs):
             self.w.power_on(node)
 
     def do_settle(self) -> None:
-        """Wait until all nodes that are in the quorate ring have settled."""
+        """Wait until all nodes of the quorate ring have reached a stable state."""
         why: str | None = ""
         self.w.pass_time(1000)
         for _ in range(SETTLE_MS // 100):
@@ -229,7 +229,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.power_on(self._node(name), pull="no-pull" not in words, daemon="no-daemon" not in words)
 
     def do_cut(self, *names: str) -> None:
-        """Isolate these nodes from the others; `|` separates more than two sides."""
+        """Isolate these nodes from the others. Use `|` between groups of nodes to create more than two partitions."""
         self.w.totem.cut([self._nodes(side.split()) for side in " ".join(names).split("|")])
 
     def do_heal(self) -> None:
@@ -383,7 +383,7 @@ class Teller(VmVerbs, FaultVerbs):
     # Output
 
     def do_show(self, what: str = "") -> None:
-        """Show which nodes hold the master's duties. With the argument `vms`, show the state of each VM instead."""
+        """Show which nodes have the cloud IP, locks and service. With the argument `vms`, show the state of each VM instead."""
         if what == "vms":
             self.show_vms()
             return

@@ -18,7 +18,7 @@ class FaultVerbs:
 
     @property
     def undo(self) -> dict[tuple[str, str], Undo | None]:
-        """Return the functions that end the faults, by fault and node."""
+        """Return the functions that end the active faults, keyed by fault name and node."""
         found: dict[tuple[str, str], Undo | None] = self.__dict__.setdefault("_undo", {})
         return found
 

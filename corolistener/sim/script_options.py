@@ -9,7 +9,7 @@ from corolistener.sim.world import Options
 
 
 def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) -> Options:
-    """Return the options for `count` nodes. `named` holds the `words` of the form name=value. Raises ValueError."""
+    """Return the options for `count` nodes. `named` holds the arguments of the form name=value. Raises ValueError."""
     timing = {name: int(value) for name, value in named.items() if name.endswith("_ms")}
     if unknown := sorted(timing.keys() - {each.name for each in fields(Timing)}):
         raise ValueError(f"no timing value named {unknown[0]!r}")

@@ -161,7 +161,7 @@ class VmVerbs:
         storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
 
     def do_lacks(self, name: str, *needs: str) -> None:
-        """Set the resources that VMs need and this node lacks: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
+        """Set the resources that are missing on this node: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
         self.vm_world.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
         self.vm_world.measure(_node(name))
 

@@ -40,8 +40,9 @@ PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
 PACES = (1, 1, 4, 12, 12)
 """Multipliers for the interval between faults in runs with VMs. Longer intervals let slow operations finish."""
 SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
-"""Choices for the fraction of fault kinds that a run enables (swarm testing). With few kinds enabled, each kind occurs often
-and with little interference. Some bugs need the same kind three times in a row, which is unlikely among seventy kinds."""
+"""Each run enables only a fraction of all fault kinds (swarm testing), and picks that fraction from these values. With few
+kinds enabled, each kind occurs often and with little interference. Some bugs need the same kind three times in a row, which is
+unlikely among seventy kinds."""
 TIMINGS = ((500, 5130), (500, 5130), (500, 5130), (200, 3000), (1000, 8000))
 """Pairs of heartbeat_ms and lease_ms that safety.md allows."""
 RECONCILE_MS = (90_000, 15_000, 5000, 1000)
@@ -52,7 +53,7 @@ INSTALLED = 0.1
 GOES_BACK = "store-goes-back"
 """The name of the fault that rolls a ledger file back.
 
-The fault is not used in runs in which nodes stay off, are added or removed, or have unequal votes. In such runs, the disks that
+The fault is not used if nodes stay off, if the nodelist changes, or if votes are unequal. In such runs, the disks that
 remain after one rollback may not be a majority, and then the cluster correctly waits for an operator.
 """
 IDENTITIES = 0.35
@@ -197,7 +198,7 @@ def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
 
 
 def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
-    """Add changes of the nodelist, and drop the parts of the plan that could cost the ledger its majority (see GOES_BACK)."""
+    """Add nodelist changes to the plan. Remove anything that could then leave the ledger without a majority (GOES_BACK)."""
     options, entries, absent = plan.options, list(plan.entries), plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
     later, comings = draw_lists(plan.seed, nodes, now, plan.ends) if plain else ((), [])
@@ -311,7 +312,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         care_faults.see(world, node)
     if world.vm_world is not None:
         world.vm_world.heal()
-    world.changed()  # the checkers must see a ring that is intact again, even if another ring soon replaces it
+    world.changed()  # the checkers must see the repaired ring, even if another ring soon replaces it
 
 
 def settle(world: World, absent: Sequence[NodeId] = ()) -> None:

@@ -18,7 +18,7 @@ FENCING = (
     ("watchdog=off", "proofs=farewell,suspend,operator"),
 )
 STANDS_STILL = 0.7
-"""Among clusters whose nodes are virtual machines, the fraction in which one node is suspended for longer than any timeout."""
+"""The probability that one node is suspended for longer than any timeout. Applies only if the nodes are virtual machines."""
 
 
 @dataclass(frozen=True, slots=True)

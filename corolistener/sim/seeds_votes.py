@@ -19,7 +19,7 @@ APART_MS = (12_000, 25_000, 40_000)
 CUT_MS = (6000, 12_000, 25_000)
 EVERY_MS = (300, 12_000)
 CHANGING = 0.5
-"""Among the runs with unequal votes, the fraction in which an operator changes votes."""
+"""The probability that an operator changes votes during a run. Applies only to runs with unequal votes."""
 CHANGES = (3, 8)
 
 Draw = Callable[[Random, int], QuorumOptions]
@@ -98,8 +98,8 @@ def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
 
 
 def may_stay_off(options: QuorumOptions, nodes: list[NodeId], absent: tuple[NodeId, ...]) -> bool:
-    """Return whether the cluster works without the `absent` nodes: the rest has a majority, the votes do not change, and
-    wait_for_all is not set."""
+    """Return whether the cluster works without the `absent` nodes. It does if the other nodes have a majority, the votes do not
+    change, and wait_for_all is not set."""
     votes = {node: options.votes_of(node - 1) for node in nodes}
     there = sum(count for node, count in votes.items() if node not in absent)
     most = 2 * there > sum(votes.values()) and 2 * there > sum(votes.values()) - options.device

@@ -24,8 +24,8 @@ KILLED_MS = 500
 FORMED_MS = 1000
 """The time that a new ring needs to form after a frozen machine resumes.
 
-If the machine's clock was frozen too, its lease still appears valid, and only the new ring reveals that time has passed. So the
-grace period for stopping the service is counted from the formation of that ring.
+If the machine's clock was frozen too, its lease still appears valid, and the daemon detects the pause only when the new ring
+forms. So the grace period for stopping the service is counted from the formation of that ring.
 """
 SEEN_MS = 500
 """The time within which an event in a ring reaches all daemons of that ring."""
@@ -61,7 +61,8 @@ class Back:
 class ServiceChecker:
     """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup.
 
-    To recognize permitted exceptions, the checker tracks which daemons have detected the outage of another daemon.
+    The first rule has an exception. To recognize it, the checker tracks which daemons have detected the outage of another
+    daemon.
     """
 
     def __init__(self, world: "World") -> None:
@@ -69,8 +70,8 @@ class ServiceChecker:
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.excused: dict[NodeId, Away] = {}
-        """For each node, the daemon outage that exempts the node from the rule that the service runs on only one node. The
-        exemption still applies if the node rejoins the ring without a daemon."""
+        """For each node, the daemon outage during which its service is allowed to overlap with the service on another node. The
+        overlap is still allowed if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
         """For each daemon, the nodes that have acted as master in any ring that the daemon was in."""
         self.changed: dict[object, tuple[object, int]] = {}
@@ -78,7 +79,8 @@ class ServiceChecker:
         self.lined: dict[Daemon, int] = {}
         """For each daemon, the time since which it has been in a quorate view."""
         self.together: dict[tuple[Daemon, NodeId], int] = {}
-        """For each pair (daemon, node), when the node entered the daemon's ring. Kept until the daemon first sees a master."""
+        """The time at which a node entered a daemon's ring, keyed by (daemon, node). Kept until the daemon first sees a
+        master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
 
     def look(self) -> str | None:
@@ -107,7 +109,8 @@ class ServiceChecker:
         return None
 
     def _primaries(self) -> str | None:
-        """Return a violation if two databases accept writes. Frozen machines are included: they may resume and get clients."""
+        """Return a violation if two databases accept writes. Frozen machines count, because they may resume and serve
+        clients."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"the database is a primary on {found}" if len(found) > 1 else None
 
@@ -118,8 +121,8 @@ class ServiceChecker:
     def _excused(self, node: NodeId, other: NodeId) -> bool:
         """Return whether the service is allowed to run on `node` although it also runs on `other`.
 
-        This is allowed if `other` lost contact with `node`, and the daemon of `node` then failed and is still down or has only
-        just come back.
+        This is allowed if the daemon of `node` failed after `other` had lost contact with `node`. That daemon must still be
+        down, or must have only just come back.
         """
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
@@ -190,7 +193,8 @@ class ServiceChecker:
             self._spread_masters(daemons)
 
     def _spread_outages(self, rings: "dict[object, list[Daemon]]") -> None:
-        """Make a daemon aware of an outage if it shares a ring with the affected node, or with a daemon that is aware."""
+        """Record which daemons know of an outage: those in a ring with the affected node, or with a daemon that already
+        knows."""
         now, timing = self.world.heap.now, self.world.options.timing
         for node, away in self.away.items():
             if not self.world.machines[node].service:
@@ -204,7 +208,7 @@ class ServiceChecker:
                     away.known |= {daemon for daemon in daemons if daemon.responsive and _settled(daemon)}
 
     def _spread_masters(self, daemons: "list[Daemon]") -> None:
-        """Record the masters that the daemons of one ring see now, or have heard of from each other."""
+        """Record which current and former masters the daemons of one ring know. These daemons share their knowledge."""
         acting = {daemon.machine.id for daemon in daemons if daemon.pump.core.state.role.acting}
         for daemon in daemons if acting else ():
             self.masters.setdefault(daemon, set()).update(acting)
@@ -224,8 +228,8 @@ class ServiceChecker:
         return next(each.ring.nodes for each in self.world.totem.nodes.values() if each.ring.id == ring)
 
     def _started_too_soon(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """Check that the cluster's first master waited for the daemons of all nodes in the ring before acting. The time that a
-        member waited in an earlier ring counts, too."""
+        """Check that the cluster's first master waited for the daemons of all nodes in the ring before acting. Waiting time in
+        an earlier ring is included."""
         now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
         for ring, daemons in rings.items():
             acting = [daemon for daemon in daemons if daemon.pump.core.state.role.acting]
@@ -239,7 +243,7 @@ class ServiceChecker:
         return None
 
     def _still_awaited(self, ring: object, daemons: "list[Daemon]", master: "Daemon", wait_ms: int) -> list[NodeId]:
-        """Return the nodes of the ring whose daemon is missing, and for which no member has waited `wait_ms` yet."""
+        """Return the nodes of the ring that have no daemon yet. Omit a node if a member has already waited `wait_ms` for it."""
         now = self.world.heap.now
         spoken = set(master.pump.core.state.group.peers)
         there = spoken | {daemon.machine.id for daemon in daemons}
@@ -260,7 +264,7 @@ class ServiceChecker:
     # Ability to be master
 
     def _master_is_able(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """Check that a master that cannot perform its duties hands over to a node that can."""
+        """Check that a master hands over to a suitable node if it cannot perform its duties."""
         now = self.world.heap.now
         for ring, daemons in rings.items():
             acting = next((daemon for daemon in daemons if daemon.pump.core.state.role.acting), None)
@@ -292,8 +296,8 @@ def _settled(daemon: "Daemon") -> bool:
 def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
     """Return whether `daemon` could replace the master `acting`.
 
-    The daemon must have the same corosync.conf as the master and must not be quarantined. Its node must also have been able to
-    run the service long enough for that information to reach all nodes.
+    The daemon must have the same corosync.conf as the master and must not be quarantined. Its node must also be able to run the
+    service, and all nodes must have had enough time to learn this.
     """
     if daemon is acting:
         return False

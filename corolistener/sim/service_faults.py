@@ -17,7 +17,8 @@ LONG = (4000, 9000, 20_000, 40_000)
 
 
 def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Make a clean stop of the service take the time in `words`. With the argument `hangs`, the stop never finishes."""
+    """Slow down clean stops of the service; `words` gives their duration. With the argument `hangs`, the stop never
+    finishes."""
     machine = world.machines[node]
     if words[0] == "hangs":
         machine.hung.add("service-stop")

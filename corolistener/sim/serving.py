@@ -1,5 +1,4 @@
-"""Simulates the environment of the service: the cleanup program (cli/let_go), the service settings, and the check whether a
-node can be master."""
+"""Simulates the cleanup program (cli/let_go), the service settings, and the check of whether a node can be master."""
 
 from typing import TYPE_CHECKING
 

@@ -26,7 +26,7 @@ def vm_config_of(said: Said) -> dict[str, Any]:
 
 
 class SettingsChecker:
-    """Checks that each member's status lists exactly the settings that differ from those of another member of its view.
+    """Checks that each member's status reports exactly those settings in which the member differs from the other members.
 
     The check allows no delay, because a daemon's settings are fixed at its start and are sent in its first Hello.
     """

@@ -2,9 +2,9 @@
 
 - `backup`, `clone`: the file is replaced with an older copy or with another node's file. The node detects the replacement by
   the file's identity markers (see effects/ledger_sqlite).
-- `snapshot`: the whole disk is rolled back, including the marks, so only other nodes can detect the rollback. The cluster gives
-  no guarantee for a change of which no node has a record. So the fault chooses a version only if all other disks record that
-  this node had a newer version.
+- `snapshot`: the whole disk is rolled back, including these markers, so only other nodes can detect the rollback. The cluster
+  cannot protect a change that no node remembers. So the fault uses an old version only if all other disks record that this node
+  had a newer one.
 - `another`: the file comes from another cluster. It is intact, has a higher version, and places the VMs on other nodes. Only
   stories use this variant, because in random runs the checkers would have to distinguish the ledgers of the two clusters.
 """
@@ -45,7 +45,7 @@ def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
 
 
 def _went_back(world: "World", node: NodeId) -> bool:
-    """Return whether the file was rolled back and has not been written completely since."""
+    """Return whether the ledger file was rolled back and has not been completely rewritten since then."""
     return world.machines[node].went_back == world.machines[node].memory.writes or bool(world.machines[node].memory.doubt)
 
 
@@ -61,7 +61,7 @@ def _source(world: "World", node: NodeId, how: str, which: str, others: list[Mem
 
 
 def _snapshots(world: "World", node: NodeId, others: list[Memory]) -> list[Backup]:
-    """Return the node's backups that all other disks can recognize as outdated."""
+    """Return the node's backups that all other nodes can recognize as outdated, using the data on their disks."""
     if any(each.doubt for each in others) or any(machine.went_back is not None for machine in world.machines.values()):
         return []
     known = min((each.heard.get(node, Version()) for each in others), default=Version())

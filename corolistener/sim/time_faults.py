@@ -1,4 +1,4 @@
-"""Machines that are suspended together with their watchdog, and operators who confirm too early that a node is off."""
+"""Two faults: a machine is suspended together with its watchdog, or an operator confirms too early that a node is off."""
 
 from collections.abc import Sequence
 from functools import partial

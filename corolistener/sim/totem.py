@@ -1,6 +1,7 @@
 """A virtual corosync with rings, agreed order, CPG and quorum. It follows behaviour/corosync-3.md and exec/cpg.c.
 
-- All members of a ring receive messages in the same order. If a ring breaks, the last ones may reach only the sender's side.
+- All members of a ring receive messages in the same order. If a ring splits, its last messages may reach only the sender's
+  partition.
 - When a ring forms, the client receives all group leaves, then each join, and finally the totem callback.
 - Quorum events use a separate file descriptor, so they can arrive before or after the group events.
 - A new ring's sequence number is 4 higher than the highest that its nodes have seen.
@@ -32,7 +33,7 @@ QUORUM_LAG_MS = (1, 0, 40)
 UNSENT_MOST = 40
 CROSSING = 0.3
 DISTURBED = (1, 0, 9)
-"""Models how a node outside a new ring disrupts its formation. If a member can reach such a node, the ring forms only if a
+"""Models how an outside node disrupts the formation of a ring. If a member can reach such a node, the ring forms only if a
 random number from this range is 0. Measured with corosync 3.1.7: two nodes had a ring for only 2 of 45 s while a third node
 sent join requests to one of them every 1.2 s."""
 SAMPLE = "debian"
@@ -55,16 +56,18 @@ class Totem:
         self._restless = 0
         self.sequence: dict[NodeId, int] = {}
         self.narrow: dict[NodeId, int] = {}
-        """For each node, the real maximum packet size of its network paths in bytes. Set only while corosync assumes more."""
+        """For each node, the real maximum packet size of its network paths in bytes. Set only while corosync assumes a larger
+        size."""
         self.clean: set[NodeId] = set()
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
-        """For each node, the delay in ms between its client's next disconnect and the resulting group leave."""
+        """For each node, how late corosync will report the next disconnect of its client to the group, in ms."""
         self.arbiter = Arbiter(self, heap, chance, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
         self.crossing = False
-        """If True, the nodes' announcements of expected votes race at the next reload of differing corosync.conf files."""
+        """If True, the next reload of differing corosync.conf files causes a race between the announcements of expected
+        votes."""
 
     # Node and network changes
 
@@ -95,13 +98,14 @@ class Totem:
         self.reconsider()
 
     def hush(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
-        """Block the link between the nodes of each pair, which makes the rings unstable. An empty `pairs` unblocks all."""
+        """Block the link between the nodes of each pair, which makes the rings unstable. If `pairs` is empty, unblock all
+        links."""
         self.deaf = {frozenset(pair) for pair in pairs}
         self._restless += 1
         self._stir(self._restless)
 
     def _stir(self, turn: int) -> None:
-        """Regroup the nodes into other rings, and repeat that while any pair of nodes is blocked."""
+        """Regroup the nodes into different rings. Repeat this as long as any link between two nodes is blocked."""
         if turn == self._restless:
             self.reconsider()
             if self.deaf:
@@ -186,14 +190,15 @@ class Totem:
         return [frozenset(component) for component in found]
 
     def _disturbed(self, component: frozenset[NodeId]) -> bool:
-        """Return whether a node in this set can reach a node outside it. False for a single node, whose ring forms at once."""
+        """Return whether a node in this set can reach a node outside it. Always False for a single node, because its ring forms
+        at once."""
         if len(component) == 1:
             return False
         outside = [node for node, corosync in self.nodes.items() if node not in component and not corosync.frozen]
         return any(self.hears(node, other) for node in component for other in outside)
 
     def _break(self, ring: Ring, of: dict[NodeId, frozenset[NodeId]]) -> None:
-        """Choose which of the messages in flight each side still receives. All nodes of a side receive the same ones."""
+        """Choose which messages in flight are still delivered in each partition. All its nodes receive the same messages."""
         limits: dict[frozenset[NodeId], int] = {}
         ring.limit = {}
         for node in ring.nodes:
@@ -258,7 +263,7 @@ class Totem:
         return sides
 
     def _recover(self, ring: Ring, side: list[NodeId]) -> None:
-        """Deliver an old ring's remaining messages. All nodes of `side` receive the same messages, including all they sent."""
+        """Deliver an old ring's remaining messages. All nodes of `side` receive the same messages, including their own."""
         assert ring.limit is not None
         upto = max(*(ring.done[node] for node in side), *(ring.limit[node] for node in side))
         for node in side:
@@ -362,7 +367,7 @@ class Totem:
             self.heap.at(due, partial(self._deliver, ring, node, corosync.batch))
 
     def _deliver(self, ring: Ring, node: NodeId, batch: list[None]) -> None:
-        """Deliver all items that are due at the same time in one call, as one dispatch of the real corosync does."""
+        """Deliver all messages, joins and leaves that are due at the same time in one call, as the real corosync does."""
         corosync = self.nodes.get(node)
         if corosync is None:
             return
@@ -378,12 +383,12 @@ class Totem:
             self._later(node, events, 0)
 
     def _apply(self, node: NodeId, item: Item) -> None:
-        """Deliver one item to a node's corosync and its client."""
+        """Deliver one message, join or leave to a node's corosync and its client."""
         if events := self._taken(node, item):
             self._later(node, events, 0)
 
     def _taken(self, node: NodeId, item: Item) -> list[Heard]:
-        """Deliver one item to a node's corosync. Returns the events for its client."""
+        """Deliver one message, join or leave to a node's corosync. Returns the events for its client."""
         corosync = self.nodes[node]
         corosync.ring.done[node] += 1
         events: list[Heard] = []
@@ -427,7 +432,7 @@ class Totem:
             self._tell_quorum(node, 0)
 
     def _stand_alone(self, ring: Ring) -> None:
-        """Lower the expected votes to the present votes. Called when last_man_standing_window has passed in a new ring."""
+        """Lower the expected votes to the ring's total votes. Called when last_man_standing_window has passed in a new ring."""
         if self.lives(ring) and votequorum.stands_alone(ring.votes):
             for node in ring.votes:
                 self._recounted(node)

@@ -29,10 +29,10 @@ class EventSource:
         self.listener: Tell | None = None
         self.news_due = 0
         self.lag_ms = 0  # events can take this much longer than NEWS_MS
-        self.able_at = 0  # when the hypervisor last became usable, after a connect or a fault
+        self.able_at = 0  # time of the last connect or recovery from a fault
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
-        """VMs that terminated after a daemon connected but before it received the first instance list. Their events are
+        """The VMs that stopped while a newly connected daemon was waiting for its first list of instances. Their events are
         delivered after that list. The value is True if the user stopped the VM."""
 
     def connect(self, listener: Tell) -> None:
@@ -100,7 +100,7 @@ class EventSource:
             self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
 
     def _stopped(self, name: VmName) -> None:
-        """Report that the daemon destroyed an instance. If the next instance is already being started, the event may wrongly
+        """Report that the daemon destroyed an instance. If the VM is already being started again, the event may wrongly
         name the user as the cause."""
 
         def said() -> Event:

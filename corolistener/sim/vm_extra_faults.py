@@ -47,7 +47,7 @@ def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Migrate a VM away from this node, whose hypervisor resumes the source instance although the target already runs."""
+    """Migrate a VM away from this node. The hypervisor then resumes the source instance, although the VM runs on the target."""
     VM_FAULTS["operator-moves"].strike(world, node, (ITS, "n0", "live"))
     return VM_FAULTS["vm-hangs"].strike(world, node, ("vm-migrate-both",))
 
@@ -61,7 +61,7 @@ def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
         vm_world.shut_down(name)
         world.heap.after(int(words[1]), partial(_forgets, world, node, (name,)))
     elif node in world.daemons:
-        vm_world.users.to_forget[world.requests + 1] = name  # recorded first, because the master may act at once
+        vm_world.users.to_forget[world.requests + 1] = name  # record it first: the master may act at once
         vm_world.request(node, ForgetRequest(name))
 
 

@@ -240,4 +240,4 @@ VM_FAULTS: dict[str, Fault] = {
 """Maps the fault names in stories and random runs to their definitions."""
 
 TRUSTING = frozenset({"daemon-killed", "daemon-crashes", "daemon-paused", "machine-paused", "vm-hangs", "hypervisor-stopped"})
-"""Faults that must not happen if nodes are trusted to have suspended their VMs by themselves (proof `suspend`)."""
+"""Faults that are excluded if the cluster relies on lost nodes to suspend their own VMs (the proof `suspend`)."""

@@ -9,7 +9,7 @@ PREPARE_MS = (0, 0, 2000)
 NOTICE_MS = (0, 0, 30_000)
 """How long a migration target takes to notice that the source has lost power. The source sends no notification."""
 LATE_SHARE, CAUSE_MS = 0.3, (20, 1, 2000)
-"""Sometimes an ended VM disappears from the hypervisor's list before the event with the cause arrives. LATE_SHARE is the
+"""Sometimes a stopped VM disappears from the hypervisor's list before an event reports why it stopped. LATE_SHARE is the
 probability of this case, and CAUSE_MS is the delay of the event."""
 CONNECT_MS = (10, 1, 300)
 STUMBLES_MS = (10, 1, 50)

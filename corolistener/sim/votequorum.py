@@ -211,7 +211,7 @@ def counted(ring: Members, node: NodeId) -> VotesCounted:
 
 
 def stands_alone(ring: Members) -> bool:
-    """Lower the expected votes to the present votes after last_man_standing_window. Returns False if nothing changes."""
+    """Lower the expected votes to the ring's total votes after last_man_standing_window. Returns False if nothing changes."""
     there = total(ring)
     lms = [each for each in ring.values() if each.file.last_man_standing and each.expected > there]
     if not lms or not all(quorate(ring, node) for node in ring):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 SLACK_MS = 50
 RECOUNTED_MS = 6000
-"""The time within which a running daemon must restore a quorum that was lost only because votequorum miscounted."""
+"""The time limit for a running daemon to restore quorum, if quorum was lost only because votequorum miscounted."""
 
 
 class ClaimChecker:
@@ -25,8 +25,8 @@ class ClaimChecker:
     - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
     - `both`: for each pair of nodes that both act as master, the time at which the overlap began.
     - `had`: for each node, its daemon and the ring in which that daemon was last quorate.
-    - `stuck`: for each node in a formerly quorate ring, the time since which votequorum has wrongly required more than a
-      majority of the expected votes.
+    - `stuck`: for each node, the time at which votequorum began to require too many votes. Set only if the node's ring was
+      quorate before.
     """
 
     def __init__(self, world: "World") -> None:
@@ -89,7 +89,7 @@ class ClaimChecker:
         return None
 
     def _two_masters(self, able: dict[NodeId, State]) -> str | None:
-        """Check that two nodes act as master at the same time for at most the longer of their leases plus grace_ms."""
+        """Check that two masters overlap only briefly. The limit is the longer of their two leases plus grace_ms."""
         now, timing = self.world.heap.now, self.world.options.timing
         acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
         pairs = set(combinations(acting, 2))

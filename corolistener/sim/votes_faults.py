@@ -18,14 +18,14 @@ from corolistener.sim.world import World
 
 VOTES_MOST = 3
 TRYING_MS = 25_000
-"""How long an operator waits for a moment at which the votes may change."""
+"""How long the simulated operator keeps retrying a change of votes, in ms."""
 POLL_MS = 250
 
 
 def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corolistener votes` on this node, with the same checks as daemon/votes. Retry until the checks pass.
 
-    `n2 +1` gives node 2 one more vote, and `n2 -1` takes one. The direction is reversed at 0 and at VOTES_MOST.
+    `n2 +1` gives node 2 one more vote, and `n2 -1` removes one. At the limits 0 and VOTES_MOST, the sign is reversed.
     """
     other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
 
@@ -62,7 +62,7 @@ def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _side_shrinks(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """If this node is in a minority partition, make corosync there reload a corosync.conf that lists only that partition.
+    """If this node is in a minority partition, make corosync load a nodelist that contains only the nodes of that partition.
 
     The files on disk stay as they were, but corosync keeps the shorter nodelist until the next reload.
     """
@@ -123,7 +123,7 @@ def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _crossing(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Make the nodes' announcements of expected votes race at the next reload of differing corosync.conf files."""
+    """Cause a race between the announcements of expected votes when the nodes next reload differing corosync.conf files."""
     world.totem.crossing = True
 
 

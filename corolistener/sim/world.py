@@ -1,7 +1,7 @@
 """The simulated world of a run: nodes with machines and daemons on a virtual corosync, in virtual time.
 
-The daemons run the real engine (Pump, lanes, journal) and the real core. Messages are really encoded, and coroconf really edits
-the files. Only the external systems are virtual. sim/cluster plugs in the VMs and the checkers, which run after every event.
+The daemons run the real engine (Pump, lanes, journal) and the real core. Production code also encodes messages and edits
+corosync.conf. Only external systems are virtual. sim/cluster adds the VMs and the checkers, which run after every event.
 """
 
 from collections import deque
@@ -177,7 +177,7 @@ class Daemon:
     # Interfaces that the engine calls: sending messages, reporting, and executing actions
 
     def count(self) -> None:
-        """Count down to a planned crash. Called before each action and message (except heartbeats) of the core."""
+        """Count down to a planned crash. Called before each action or message that the core emits, except heartbeats."""
         if self.crash_after is not None:
             self.crash_after -= 1
             if self.crash_after < 0:
@@ -310,8 +310,8 @@ class World:
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds.
 
-        `pulse` is True if the event changed no state, such as a heartbeat. After such events, and always in large clusters, the
-        checkers run only every PULSE_MS, because their cost grows with cluster size. Messages and actions are always checked.
+        `pulse` is True for an event that changes no state, such as a heartbeat. After such events, and always in large
+        clusters, the checkers run only every PULSE_MS, because they are expensive. Messages and actions are always checked.
         """
         seldom = pulse or len(self.machines) > ALWAYS_LOOKED_AT
         if not seldom or self.heap.now >= self.looked + PULSE_MS:
