@@ -31,7 +31,7 @@ class BrokenChecker:
         told, self.heard = world.told[self.heard :], len(world.told)
         for when, node, what in told:
             if what == "the watchdog bites" and node in self.calm and when - self.calm[node] > SETTLED_MS:
-                return f"node {node} is broken with all VMs suspended since {self.calm[node]}, and its watchdog bites"
+                return f"the watchdog reset broken node {node}, although its VMs were suspended since {self.calm[node]} ms"
         for node, at in vm_world.nodes.items():
             daemon = world.daemons.get(node)
             able = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None

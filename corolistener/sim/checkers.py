@@ -126,7 +126,7 @@ class Checker:
         for node, s in able.items():
             if s.role.acting and s.group.settled:
                 if s.group.ring in acting:
-                    raise Violated(f"nodes {acting[s.group.ring]} and {node} act in ring {s.group.ring}")
+                    raise Violated(f"nodes {acting[s.group.ring]} and {node} both act as master in ring {s.group.ring}")
                 acting[s.group.ring] = node
 
     def _facts_as_believed(self, able: dict[NodeId, State]) -> None:
@@ -141,7 +141,7 @@ class Checker:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
                 if duty.ticket is None and not duty.found and duty.had is not None and duty.had is not fact:
-                    raise Violated(f"node {node}: {duty.name.value} is {fact}, the core thinks {duty.had}")
+                    raise Violated(f"node {node}: {duty.name.value} is {fact}, but the core has recorded {duty.had}")
 
     def _one_address(self, able: dict[NodeId, State]) -> None:
         """Check that at most one node of a view has the cloud IP.
@@ -157,7 +157,7 @@ class Checker:
             if s.mode is Mode.ADOPTING or not s.quorum.quorate or not s.group.settled:
                 continue
             if s.group.ring in holders:
-                raise Violated(f"nodes {holders[s.group.ring]} and {node} have the address in ring {s.group.ring}")
+                raise Violated(f"nodes {holders[s.group.ring]} and {node} both have the cloud IP in ring {s.group.ring}")
             holders[s.group.ring] = node
 
     def begins(self, machine: Machine, action: TicketedAction) -> None:
@@ -179,7 +179,7 @@ class Checker:
         if file != before and file.version <= before.version and not isinstance(action, WithdrawConfig):
             raise Violated(f"node {machine.id}: {file} replaced {before} by {type(action).__name__}")
         if file.version > before.version + JUMP_MOST:
-            raise Violated(f"node {machine.id}: {file} replaced {before}: the versions between are lost for ever")
+            raise Violated(f"node {machine.id}: {file} replaced {before}: config_version increased by too much")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
         """Check that nodes have the same replicated state if they have received the same messages. Nothing else may change
@@ -248,7 +248,7 @@ def _member_unsettled(states: dict[NodeId, State]) -> str | None:
             expired = s.standing.lease_expired
             return f"node {node}: open {s.group.open}, quorate {s.quorate}, expired {expired}, present {s.group.present}"
         if any(peer.disallowed for peer in s.group.peers.values()):
-            return f"node {node}: somebody is disallowed"
+            return f"node {node}: a member is still quarantined"
         if s.role.phase is not (Phase.SETTLED if s.role.acting else Phase.IDLE):
             return f"node {node}: phase {s.role.phase.value}"
     return None
@@ -265,7 +265,7 @@ def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
     if (why := vm_settled.unmentioned(world, world.vm_world)) is not None or not absent:
         return why
     missing = [node for node in world.machines if node not in absent and (node not in states or not states[node].quorate)]
-    return f"node {missing[0]} is not with the others" if missing else vm_settled.undone(world.vm_world, states, absent)
+    return f"node {missing[0]} is not in a quorate view" if missing else vm_settled.undone(world.vm_world, states, absent)
 
 
 def _facts_missing(world: "World", nodes: list[NodeId], master: NodeId) -> str | None:
@@ -280,5 +280,5 @@ def _facts_missing(world: "World", nodes: list[NodeId], master: NodeId) -> str |
     running = {world.totem.nodes[node].file.version for node in nodes}
     state = world.daemons[master].pump.core.state
     if running != {state.in_force.file.version} and not world.edited:
-        return f"corosync runs with versions {sorted(running)}, agreed is {state.in_force.file.version}"
+        return f"corosync runs with versions {sorted(running)}, but the agreed version is {state.in_force.file.version}"
     return None

@@ -31,7 +31,7 @@ def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
         case StartCorosync():
             start(world, node)
         case TellExpected() if not world.totem.expect(node, action.votes):
-            return Outcome(Result.FAILED, "too few votes are there, or too many are expected")
+            return Outcome(Result.FAILED, "the expected votes are too low or too high for this ring")
         case _:
             pass
     return Outcome(Result.DONE)

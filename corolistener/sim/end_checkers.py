@@ -30,4 +30,4 @@ def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: Sta
     heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], vm_world.nodes[node].hypervisor
     if down.at < hypervisor.life_at <= heard_by + hypervisor.lag_ms:
         return None
-    return f"StartVm({name}) on node {node}, where its user shut it down {world.heap.now - down.at} ms ago"
+    return f"StartVm({name}) on node {node}, although the user shut the VM down there {world.heap.now - down.at} ms ago"

@@ -70,7 +70,7 @@ def entry(line: str) -> Entry:
     if when is not None and when not in ALL_CONDITIONS:
         raise ValueError(f"no condition named {when!r}; one of {', '.join(ALL_CONDITIONS)}")
     if target == IT and when is None:
-        raise ValueError("`it` is the node that a condition names, and there is no `when`")
+        raise ValueError("the target `it` requires a condition, but there is no `when`")
     return Entry(int(at), fault, target, tuple(words.split()), None if lasts is None else int(lasts), when)
 
 

@@ -53,5 +53,5 @@ class InstallChecker:
         if checker is None or instance is None or checker.leased.get(node) is daemon:
             return None
         if image_of(instance.vm) not in checker.placed | checker.spoken and instance.running and instance.generation == 0:
-            return f"node {node} suspends {action.name}, which no ledger has ever known: {action.reason.value}"
+            return f"node {node} suspends {action.name}, although the VM was never in any ledger: {action.reason.value}"
         return None

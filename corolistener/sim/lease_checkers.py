@@ -35,7 +35,7 @@ class LeaseChecker:
                 continue
             (since, lease_ms), until = without, self.world.time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
-                return f"node {node} has a lease until {until}, and since {since} there is a quorate line without it"
+                return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
         return None
 
     def _account(self, able: dict[NodeId, State]) -> None:

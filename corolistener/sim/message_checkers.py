@@ -34,7 +34,7 @@ class MessageChecker:
             since = self.well.setdefault(node, now)
             sent = daemon.pump.core.state.lease.in_flight
             if sent is not None and min(now - since, daemon.now() - sent) > LATE_MS:
-                return f"the heartbeat of node {node} has not come back for {daemon.now() - sent} ms, and its ring is well"
+                return f"the heartbeat of node {node} is {daemon.now() - sent} ms late, although the ring is healthy"
         return None
 
     def _well(self, node: NodeId, daemon: "Daemon") -> bool:

@@ -42,11 +42,11 @@ class Pauses:
             return None
         told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
         if not instance.running and instance.pause is Pause.BUSY and now > told:
-            return f"{what}, which its hypervisor has been busy with for {now - instance.since} ms"
+            return f"{what}, although a hypervisor job has kept the VM paused for {now - instance.since} ms"
         rest = self.vm_world.users.paused.get(name)
         known = rest is not None and rest.sure and (rest.daemon is daemon or instance.labelled)
         if rest is not None and known and rest.instance is instance and not instance.running:
-            return f"{what}, which its user has suspended"
+            return f"{what}, although the user has suspended the VM"
         return self._too_often(node, name, daemon, now)
 
     def _too_often(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
@@ -61,5 +61,5 @@ class Pauses:
         times[:] = [at for at in times if at > now - WINDOW_MS] + [now]
         in_vain = [at for at in failed if at > now - WINDOW_MS]
         if min(len(times), len(in_vain)) > RESUMES_MOST:
-            return f"ResumeVm({name}) on node {node}: the {len(times)}th within {WINDOW_MS // 1000} s, and none of them held"
+            return f"ResumeVm({name}) on node {node}: {len(times)} resumes in {WINDOW_MS // 1000} s, despite I/O errors"
         return None

@@ -29,10 +29,10 @@ class Promises:
         daemon, vm_world = self.world.daemons[node], self.world.vm_world
         instance = vm_world.nodes[node].hypervisor.instances.get(name) if vm_world is not None else None
         if isinstance(action, ResumeVm) and instance is not None and instance.arriving:
-            return f"{what}, where half of its memory is"
+            return f"{what}, although the VM's incoming migration is incomplete"
         speaker, message = self.told.get(node, (None, Inventory()))
         row = daemon.pump.core.state.replica.ledger.placements.get(name)
         given_up = [each.given_up for each in message.troubles if each.name == name and each.given_up]
         if speaker is daemon and row is not None and row.node == node and row.generation in given_up:
-            return f"{what}, which has given up generation {row.generation} of it"
+            return f"{what}, although the node has given up starting the VM in generation {row.generation}"
         return None

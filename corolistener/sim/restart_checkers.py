@@ -136,7 +136,7 @@ class RestartChecker:
             if watched is None or watched.next is None or not isinstance(what, SuspendVm | StopService):
                 continue
             if what.reason in NOTICED and (isinstance(what, SuspendVm) or watched.master == node):
-                return f"node {node} was restarted and {type(what).__name__} follows: {what.reason.value}"
+                return f"the daemon restart on node {node} caused {type(what).__name__}: {what.reason.value}"
         return None
 
     def _noticed(self, node: NodeId, able: dict[NodeId, State]) -> str | None:
@@ -147,10 +147,10 @@ class RestartChecker:
                 continue
             peer = s.group.peers.get(node)
             if peer is not None and peer.disallowed:
-                return f"node {node} was merely restarted, and is disallowed on node {other}"
+                return f"node {other} has quarantined node {node} only because of a daemon restart"
             master, same = s.elected.master, s.in_force.file == each.agreed
             if s.group.settled and same and master != each.master and self._same_files(each):
-                return f"node {node} was merely restarted, and node {master} is master in place of {each.master}"
+                return f"a daemon restart on node {node} changed the master from node {each.master} to node {master}"
         return None
 
     def _same_files(self, each: Restart) -> bool:

@@ -89,7 +89,7 @@ class VmVerbs:
     @property
     def vm_world(self) -> VmWorld:
         if self.world is None or self.world.vm_world is None:
-            raise ValueError("a story with VMs says `vms` after `nodes`")
+            raise ValueError("VMs are not enabled: add the command `vms` after `nodes`")
         return self.world.vm_world
 
     def do_vms(self, *words: str) -> None:
@@ -223,7 +223,7 @@ class VmVerbs:
         cluster`."""
         assert self.world is not None
         if goes_back(self.world, _node(name), words) is None:
-            raise ValueError("there is nothing to go back to")
+            raise ValueError("the ledger file cannot be replaced: no suitable copy exists, or too few other disks are intact")
 
     def show_vms(self) -> None:
         """Show one line for each VM: its placement, and the instances that really exist."""

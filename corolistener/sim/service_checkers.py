@@ -105,14 +105,14 @@ class ServiceChecker:
         for index, one in enumerate(running):
             for other in running[index + 1 :]:
                 if not self._excused(one, other) and not self._excused(other, one):
-                    return f"the service runs on {[one, other]}"
+                    return f"the service runs on two nodes: {[one, other]}"
         return None
 
     def _primaries(self) -> str | None:
         """Return a violation if two databases accept writes. Frozen machines count, because they may resume and serve
         clients."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
-        return f"the database is a primary on {found}" if len(found) > 1 else None
+        return f"several nodes have a primary database: {found}" if len(found) > 1 else None
 
     def before(self, node: NodeId) -> str | None:
         """Return a violation if starting the service on this node now would make it run on two nodes."""
@@ -239,7 +239,7 @@ class ServiceChecker:
             if young and now - self.changed[ring][1] < wait_ms:
                 late = self._still_awaited(ring, daemons, acting[0], wait_ms)
                 if late:
-                    return f"node {acting[0].machine.id} acts at the start, and nobody waited for the daemon of node {late[0]}"
+                    return f"the first master, node {acting[0].machine.id}, did not wait for the daemon of node {late[0]}"
         return None
 
     def _still_awaited(self, ring: object, daemons: "list[Daemon]", master: "Daemon", wait_ms: int) -> list[NodeId]:
@@ -259,7 +259,7 @@ class ServiceChecker:
         ring = corosync.ring.nodes if corosync is not None else ()
         there = [daemon for each in {node, *ring} if (daemon := self.world.daemons.get(each)) is not None]
         seen = set[NodeId]().union(*(self.masters.get(daemon, set()) for daemon in there))
-        return None if seen - {node} else f"node {node} swaps priorities, and nobody was master before it"
+        return None if seen - {node} else f"node {node} swaps priorities, although no other node was master before"
 
     # Ability to be master
 
@@ -277,7 +277,7 @@ class ServiceChecker:
             if self.unable.get(node, (None, 0))[0] != key:
                 self.unable[node] = key, now
             elif now - self.unable[node][1] > UNABLE_MOST_MS:
-                return f"node {node} is master for {UNABLE_MOST_MS} ms and cannot serve; node {fit[0].machine.id} could"
+                return f"master {node} cannot run the service and has not handed over to node {fit[0].machine.id} in time"
         return None
 
     def _better(self, daemons: "list[Daemon]", acting: "Daemon") -> "list[Daemon]":

@@ -45,7 +45,7 @@ class SettingsChecker:
                 said = {each.setting: (each.here, each.there) for each in shown if each.node == other}
                 differ = self._differ(node, other, state)
                 if differ is not None and said != differ:
-                    return f"node {node} shows {said} for node {other}, whose settings differ in {differ}"
+                    return f"node {node} reports that node {other} differs in the settings {said}, but it differs in {differ}"
         return None
 
     def _differ(self, node: NodeId, other: NodeId, state: State) -> dict[str, tuple[str, str]] | None:

@@ -50,7 +50,7 @@ class StartChecker:
             return None
         passed = self.world.heap.now - (self.begun if self.begun is not None else self.world.heap.now)
         if passed + SLACK_MS < grace_ms:
-            return f"node {by} has node {node} switched off, which boots, {passed} ms after the start"
+            return f"node {by} fenced node {node} while it was booting, only {passed} ms after the cluster started"
         if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
-            return f"node {by} has node {node} switched off, whose corosync has come"  # 5x grace period if corosync is up
+            return f"node {by} fenced node {node} too early: its corosync had started"  # 5x grace period if corosync is up
         return None

@@ -66,7 +66,7 @@ class ClaimChecker:
             if not wrong:
                 self.stuck.pop(node, None)
             elif now > self.stuck.setdefault(node, now) + RECOUNTED_MS:
-                return f"node {node} has had no quorum since {self.stuck[node]}, only because votequorum has lost count"
+                return f"node {node} has had no quorum since {self.stuck[node]} ms, only because votequorum miscounted"
         return None
 
     def _small_claim(self, able: dict[NodeId, State]) -> str | None:
@@ -82,10 +82,10 @@ class ClaimChecker:
             lease_ms = daemon.pump.core.state.lease.duration_ms
             ends = daemon.pump.core.state.lease.ends
             if node in self.world.totem.strangers and daemon.pump.core.state.role.acting and daemon.connected:
-                return f"node {node} is master in another cluster than its own"
+                return f"node {node} acts as master, although its corosync belongs to another cluster"
             until = self.world.time_of(node, ends) if ends is not None else now
             if until > max(now, self.most.get(node, 0) + lease_ms + SLACK_MS):
-                return f"node {node} has a lease until {until}, and since {self.most.get(node, 0)} no majority of all votes"
+                return f"node {node} lost its majority at {self.most.get(node, 0)} ms, but still has a lease until {until} ms"
         return None
 
     def _two_masters(self, able: dict[NodeId, State]) -> str | None:
@@ -97,7 +97,7 @@ class ClaimChecker:
         for pair, since in self.both.items():
             longest = max(timing.lease_ms, *(able[node].lease.duration_ms for node in pair))
             if now > since + longest + timing.grace_ms:
-                return f"nodes {pair[0]} and {pair[1]} are both master since {since}"
+                return f"nodes {pair[0]} and {pair[1]} have both been master since {since} ms"
         return None
 
 

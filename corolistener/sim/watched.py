@@ -30,7 +30,7 @@ class Watched(Pump):
         """Handle expired timers, and check that the next deadline is in the future. Otherwise the daemon would busy-loop."""
         super().pass_time(now)
         deadline = self.deadline()
-        assert deadline is None or deadline > now, f"a daemon is to wake at {deadline} ms, and it is {now} ms"
+        assert deadline is None or deadline > now, f"the daemon's next deadline ({deadline} ms) is not after now ({now} ms)"
 
     def _dispatch(self, action: Action, now: Instant) -> None:
         if self.daemon.world.witness is not None:
