@@ -104,7 +104,7 @@ def _of_vms(
 
 
 def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released | DutiesReleased | Able, now: Instant) -> None:
-    """Handle messages about nodes that are absent, leave, released the service, or can or cannot be master."""
+    """Handle messages about a node's status: absence, graceful leave, release of the service, and ability to be master."""
     match message:
         case Absent():
             reactions.take(s, view_changes.absent_delivered(s, message), now)

@@ -1,7 +1,7 @@
 """`Core` takes one event and returns a list of actions. It only makes decisions and never blocks.
 
-Read `step` first. One handler applies the event to the state. Then one level-triggered pass decides which node is master,
-whether this node may act as master, and which actions lead from the actual state to the wanted state."""
+Read `step` first. One handler applies the event to the state. Then one reconciliation pass elects the master and decides
+whether this node may act as master. The pass also computes the actions that lead from the actual state to the wanted state."""
 
 from dataclasses import replace
 from typing import assert_never
@@ -70,8 +70,8 @@ class Core(Questions):
         self.state = State.of(config)
         self.broken: Broken | None = None
         self.turns = 0
-        """The number of steps that did more than handle heartbeats. A step that is not counted changes only the lease and the
-        times at which members were last heard."""
+        """The number of steps that did more than handle heartbeats. All other steps only update the lease and the time of each
+        member's last message."""
 
     def step(self, event: Event, now: Instant) -> list[Action]:
         """Handle one event at local time `now` (ms) and return the resulting actions. Never raises an exception on purpose."""
@@ -106,7 +106,7 @@ class Core(Questions):
         watchdog.feed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
-        """If this process was stalled, restart the timeouts of the other members: their messages could not be received."""
+        """If this process was stalled, restart the other members' timeouts, because it could not receive their messages."""
         s = self.state
         if s.pace.last_step and now - s.pace.last_step > STALL_HEARTBEATS * s.config.timing.heartbeat_ms:
             s.group.restart_clocks(now)
@@ -191,7 +191,7 @@ class Core(Questions):
     def _told(
         self, event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed, now: Instant
     ) -> None:
-        """Handle an event about this machine."""
+        """Handle an event that reports a change on the local machine."""
         s = self.state
         match event:
             case HoldingsFound():

@@ -42,7 +42,7 @@ UNELECTING = (
     ConfigRequest,
     ConfigContent,
 )
-"""Messages that do not affect an election: they do not change members, their files, or whether they can be master."""
+"""Messages that cannot affect an election: they do not change the members, the members' files or their eligibility."""
 
 
 def electing(event: Event) -> bool:
@@ -54,7 +54,7 @@ def electing(event: Event) -> bool:
 
 
 def ends_there(action: Action) -> bool:
-    """Return whether no second pass is needed after this action, because any result of the action arrives as a new event."""
+    """Return whether this action needs no follow-up pass. That is true if every result of the action arrives as a new event."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory)
     return isinstance(action, Record | FeedWatchdog)
@@ -88,12 +88,12 @@ def changes_nothing(s: State, event: Event) -> bool:
 
 
 def _awaits_start_order(s: State) -> bool:
-    """Return whether a VM on this node is waiting, and may depend on VMs of other nodes with an earlier start order."""
+    """Return whether a VM on this node is waiting to start, possibly for VMs on other nodes that must start first."""
     return bool(s.instances.waiting) and s.replica.ledger.ordered
 
 
 def looked_at(s: State) -> tuple[int, ...]:
-    """Return the inputs of a pass that even a quiet event can change. If they change, a full pass is needed.
+    """Return the inputs of a pass that can change with any event. A change of these inputs forces a full pass.
 
     The inputs are the committed ledger index, as far as it affects this node, and the change counters of this node's VMs.
     """

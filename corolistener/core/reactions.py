@@ -1,4 +1,4 @@
-"""Maps each fact that the membership package reports to the functions that react to it, in the order in which they run.
+"""Maps each fact that the membership package reports to its handlers. The handlers run in the listed order.
 
 The membership package does not import these functions. Their order matters in only a few places:
 - Fencing runs before mastership. Fencing records when a lost node was last seen, and mastership needs that time to compute how

@@ -1,4 +1,4 @@
-"""The reconciliation pass: runs one step for each part of the core, in a fixed order that the steps' docstrings explain.
+"""The reconciliation pass runs one step for each part of the core. The order is fixed; each step's docstring explains why.
 
 A step returns the times at which it must run again if no event arrives. Times that are not in the future are ignored."""
 

@@ -121,7 +121,7 @@ def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
-    """Return the reply fields `votes` (present) and `needed` if losing one more vote would break quorum.
+    """Return the reply fields `votes` (present) and `needed` if the loss of one more vote would break quorum.
 
     Return () if there is a spare vote, or if the cluster has only one vote.
     """
@@ -131,7 +131,7 @@ def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ..
 
 
 def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
-    """Return (votes of the members, all votes) for the nodelist in which the members have the smallest margin of votes.
+    """Return (votes of the members, all votes) for the nodelist in which the members' majority is smallest.
 
     The nodelist of `cluster` and the nodelists in `more` are compared. Nodes that are recorded in the ledger count too, even if
     they are not listed (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough.

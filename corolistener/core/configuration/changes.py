@@ -1,4 +1,4 @@
-"""The corosync.conf in force, and the changes to it that are offered, on probation or withdrawn.
+"""Tracks the corosync.conf in force and its changes. A change can be offered, on probation or withdrawn.
 
 This state is updated by delivered messages, so it is identical on all members of a view.
 """
@@ -73,7 +73,7 @@ class Changes:
     highest_version: int = 0
     """The highest configuration version ever offered. This version must not be reused for different content."""
     reload_at: Instant = Instant(0)
-    """Earliest time of the next corosync reload for members that run with an older file."""
+    """The earliest time for the next corosync reload. A reload is needed if a member's corosync still uses an older file."""
     withdrawn: WithdrawnFile | None = None
     probation: Probation | None = None
     rollback: Probation | None = None

@@ -110,7 +110,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
     until = Instant(now + s.config.timing.rollback_ms)
     s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
     s.changes.rollback = None
-    # Give the members time to report which version their corosync has loaded.
+    # Give the members time to report the file version that their corosync has loaded.
     s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
     if message.asked_by == s.me:
         cluster = replace(s.local_file.cluster, nodes=message.nodes)
@@ -121,7 +121,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
 def _forget_failed_rollback(s: ConfigurationScope) -> None:
     """Clear the record of a rollback that never ran, if a different change now replaces the file.
 
-    Otherwise the status would show the rollback as done, just because the file has changed.
+    Otherwise the status would mistake the new file for a completed rollback.
     """
     last, offer = s.changes.last_rollback, s.changes.offer
     if last is None or last.config != s.in_force.file or offer is None:
@@ -145,8 +145,9 @@ def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
 
 
 def transaction(s: ConfigurationScope, now: Instant) -> None:
-    """Fetch the file that this node should have, and start the master's next change: first repairs, then the priority swap
-    after a takeover, then operator requests."""
+    """Fetch the corosync.conf that this node needs. On the master, start the next change.
+
+    Repairs come first, then the priority swap after a takeover, then operator requests."""
     offered = s.changes.offer.config.version if s.changes.offer is not None else 0
     versions = [
         s.local_file.file.version,
@@ -170,7 +171,7 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
 
 
 def _start_next(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
-    """Start the master's own change, or else an operator's request, or else a reload that is due."""
+    """Start the first available task: the master's own change, an operator's request, or a reload that is due."""
     if now >= s.transaction.retry_at:
         _own(s, files, now)
     if (
@@ -198,7 +199,7 @@ def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
 
 
 def _outdated(s: ConfigurationScope) -> bool:
-    """Return whether a member has the file in force, but its corosync runs an older one because it missed the reload."""
+    """Return whether a member has stored the file in force but missed the reload, so that its corosync uses an older file."""
     here = (s.group.peers[node] for node in s.group.present)
     return any(0 < peer.running < s.in_force.file.version for peer in here if peer.file == s.in_force.file)
 

@@ -1,7 +1,7 @@
 """This node's corosync.conf: the current file, the target file, and how to fetch the target. Every member runs this code.
 
-Members request the text over the ring, store it, and acknowledge it (Behaviour, "corosync.conf"). Versions only rise, except
-when an offer is withdrawn before it comes into force.
+Members request the text over the ring, store it, and acknowledge it (Behaviour, "corosync.conf"). The version decreases only if
+an offer is withdrawn before it comes into force.
 
 corosync rejects a file whose version is lower than a version it has already loaded. So if corosync runs with a higher version
 than the file on disk, the file's version is raised above the running version.
@@ -28,7 +28,7 @@ class Meaning(Enum):
     """The master's next step, which depends on the corosync.conf on its own disk."""
 
     IN_FORCE = "nothing"
-    """The master's file is in force, and no member has a newer file or another file of this version."""
+    """The master's file is in force. No member has a newer file, or a different file with the same version."""
     NEXT = "offer it"
     """The master's file is newer than the file in force, so the master distributes it to all members."""
     DIVERGED = "offer it anew"
@@ -112,7 +112,7 @@ class LocalFile:
         self.told = Stored(self.file, self.running)
 
     def tell(self) -> Stored | None:
-        """Return the state of this node's file if the other members do not know it yet, else None."""
+        """Return the state of this node's file if it has not been reported to the other members yet, else None."""
         now = Stored(self.file, self.running)
         if self.busy or now == self.told:
             return None
@@ -141,7 +141,7 @@ class LocalFile:
             self.target, self.failures, self.ask_at = target, 0, now
 
     def ask(self, holders: Iterable[NodeId], now: Instant, out: Out) -> None:
-        """Request the target file from a node that has it. The request is repeated until the file arrives."""
+        """Request the target file from a node that has the file. The request is repeated until the file arrives."""
         source = min(holders, default=None)
         if self.target is not None and source is not None and not self.busy and now >= self.ask_at:
             self.ask_at = Instant(now + ASK_AGAIN_MS)
@@ -188,7 +188,7 @@ class LocalFile:
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
     def bump_version(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
-        """Raise the file's version if corosync runs with a higher one. `version` must never have been used."""
+        """Raise the file's version if corosync has loaded a higher version. `version` must be a new, unused number."""
         if self.running > self.file.version and not self.busy and self.alone is None and now >= self.bump_at:
             self.bump_at = Instant(now + BUMP_AGAIN_MS)
             self.reload_alone, self.alone = False, out.ticket(Owner.LOCAL_FILE)

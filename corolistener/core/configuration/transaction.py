@@ -2,7 +2,7 @@
 
 prepare (compute the text) -> install (on the master's disk) -> offer -> wait until each member has stored it or cannot ->
 reload -> commit. An offer is withdrawn if no quorum stored it or if corosync refuses to reload. If a master dies during a
-transaction, files of a higher version remain, and the next master rolls them forward."""
+transaction, some members may already have the new file. The next master then completes the change."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -68,7 +68,7 @@ class Request:
 
     @property
     def may_cost_nodes(self) -> bool:
-        """Whether this is an operator's change that may break the ring. Edits of name, priority or replication cannot."""
+        """Whether this is an operator's change that may break the ring. Edits of name, priority or replication are harmless."""
         return self.operators and self.cause is not Cause.NODE_EDITED and not self.harmless
 
 
@@ -138,7 +138,7 @@ class Transaction:
     def settle(
         self, files: Mapping[NodeId, ConfigId], local_file: LocalFile, quorum: Quorum, now: Instant, timing: Timing, out: Out
     ) -> None:
-        """Advance the transaction when the master has stored the text, and when all members have answered or timed out."""
+        """Advance the transaction if the current wait is over: for the master's own write, or for the members' answers."""
         if self.stage is Stage.INSTALLING and not local_file.busy:
             self._installed(files, local_file, now, timing, out)
         if self.stage is Stage.ENDING and now >= self.deadline:
@@ -155,7 +155,7 @@ class Transaction:
         self._withdraw(self._shortfall(stored, len(files)), now, timing, out)
 
     def _shortfall(self, stored: set[NodeId], members: int) -> str:
-        """Return a text with the number of members that stored the offer, and the reasons of the other members."""
+        """Return an error text: how many members stored the offered file, and why the other members did not."""
         whys = "; ".join(f"node {n}: {why}" for n, why in sorted(self.refusals.items()) if n not in stored) or "no answer"
         return f"stored by {len(stored)} of {members} members ({whys})"
 

@@ -1,1 +1,1 @@
-"""Proofs that a lost node runs nothing (evidence, deadlines, fence agents), and eviction of members that cannot clean up."""
+"""Proves that lost nodes run nothing (by evidence, timeouts or fence agents), and evicts members that cannot clean up."""

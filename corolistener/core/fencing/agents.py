@@ -105,7 +105,9 @@ def _again(s: FencingScope, attempt: Attempt, now: Instant) -> None:
 
 
 def fenced(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Process the outcome of a fence agent. Return False for any other ticket. Success proves nothing if the node is back."""
+    """Process the outcome of a fence agent. Return False if the ticket belongs to another action.
+
+    The agent's success does not count as a proof if the node has rejoined meanwhile."""
     node, attempt = next(((n, each) for n, each in s.fencing.attempts.items() if each.ticket == ticket), (NodeId(0), None))
     if attempt is None:
         return False

@@ -16,7 +16,10 @@ from corolistener.ids import Instant, NodeId
 
 
 def outdated(s: FencingScope, node: NodeId) -> list[Report]:
-    """Return the node's instances of VMs that are placed elsewhere.
+    """Return the node's instances of VMs that are placed on other nodes.
+
+    Instances that belong to users are omitted: suspended rogue instances, and unmanaged VMs that only have the same name as a
+    managed VM (rule 9).
 
     Suspended rogue instances are omitted, and so are unmanaged VMs that only share a name (rule 9): both belong to users.
     """

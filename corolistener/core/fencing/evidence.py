@@ -1,4 +1,4 @@
-"""This node's evidence about lost nodes, and when the evidence becomes a proof. Rules: safety.md, "The argument", 5."""
+"""Stores evidence about lost nodes, and decides when the evidence becomes a proof. Rules: safety.md, "The argument", 5."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -114,7 +114,7 @@ class Fencing:
 
 
 def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
-    """Return the time (ms) from a node's loss until it has suspended all VMs or was reset; None if `kind` has no timeout."""
+    """Return the timeout (ms) after which a lost node has suspended its VMs or was reset; None if `kind` has no timeout."""
     return KINDS[kind].deadline_ms(known, timing)
 
 
@@ -126,7 +126,7 @@ def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
 def _expected(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
 ) -> Iterator[tuple[Instant, Proven]]:
-    """Yield the accepted proofs about the newest known boot of a node, each with the time from which it is valid."""
+    """Yield the accepted proofs for the node's latest known boot, each with the time at which the proof becomes valid."""
     if node not in fencing.gone:
         return
     for seen in fencing.about(node, known.boot, accepted):

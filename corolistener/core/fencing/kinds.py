@@ -1,4 +1,4 @@
-"""The kinds of proof that a lost node runs nothing. Each is a class; KINDS lists them. Rules: safety.md, "The argument", 5.
+"""The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
 A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also pass the
 observation to `Fencing.observed`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
@@ -63,8 +63,8 @@ class BySuspension(Proof):
 
 
 class ByOperator(Proof):
-    """An operator confirms that the node is off. Operators may confirm the wrong machine, or confirm too early. So the proof is
-    valid only after the time that a node with a working daemon needs to release everything by itself."""
+    """An operator confirms that the node is off. Operators may confirm the wrong machine, or confirm too early. So the proof
+    becomes valid only after a delay. The delay is long enough for a running daemon to release everything by itself."""
 
     kind = ProofKind.OPERATOR
 

@@ -30,7 +30,7 @@ def awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
 
 
 def count_absence(s: FencingScope, now: Instant) -> None:
-    """Record when each absent node with VMs became unreachable. Only a member of the primary view can determine that."""
+    """Record when each absent node with VMs became unreachable. Only a member of the primary view can know that time."""
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
             s.fencing.returned(node)
@@ -82,7 +82,7 @@ def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
 
 
 def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
-    """Start the timeouts after which the lost nodes count as proven to run nothing.
+    """Start the timeouts of the lost nodes. When its timeout expires, a node is assumed to run nothing.
 
     If a node's daemon left before the node was lost, the node may only be restarting corosync, so fencing is delayed.
     """
@@ -115,7 +115,7 @@ def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
 
 
 def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
-    """Return whether the node has no VMs in the ledger, or reports a complete inventory where all of them are suspended."""
+    """Return whether the ledger has no VMs on the node, or the node's complete inventory shows its managed VMs as suspended."""
     rows = s.replica.ledger
     if not rows.at.get(node):
         return True

@@ -1,9 +1,9 @@
-"""The definition store keeps the texts from which hypervisors start VMs, on every member's disk before they are needed.
+"""Copies the definition of each VM to every member's disk in advance, so that any member can start the VM.
 
-The ledger identifies a definition by its SHA-256. A node that finds a new definition stores it, sends it to all members, and
-includes the definition in its VM report only after the text was delivered. Every node writes the text to disk before the
-ledger's row (`replication._write`), so a node with the row also has the text. A node that was away requests the missing texts
-from the present members."""
+The ledger identifies a definition by its SHA-256. A node that finds a new definition stores it and sends it to all members. The
+node's VM report refers to the definition only after that message was delivered. Every node writes a definition to disk before
+the ledger row that refers to it (`replication._write`), so a node with the row also has the definition. A node that was away
+requests the missing definitions from the present members."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -22,9 +22,9 @@ ASK_AGAIN_MS = 2000
 ASK_MOST = 32
 """Maximum number of definitions in one request. Each is answered by its own message."""
 WORK_MOST = 8
-"""Maximum number of texts being read or in flight. Only one action at a time writes new texts. The limits protect the lane that
-definitions share with the ledger. Without them, the lane would overflow when a node starts with many VMs, or when many nodes
-send definitions at once."""
+"""Maximum number of definitions that are being read or sent. Only one action at a time writes new definitions. The limits
+protect the lane that definitions share with the ledger. Without them, the lane would overflow when a node starts with many VMs,
+or when many nodes send definitions at once."""
 WRITE_MOST = 64
 """Maximum number of new definitions that one action writes."""
 
@@ -44,7 +44,7 @@ class DefinitionStore:
     - `to_multicast`: the definitions that must be sent to all members.
     - `writing`, `reading`: the writes and reads in progress, by ticket.
     - `failed`: the definitions whose write failed, each with the time of the retry.
-    - `alone`: the definitions of a failed write. They are retried one by one, because a single text may have caused the
+    - `alone`: the definitions of a failed write. They are retried one by one, because a single definition may have caused the
       failure.
     """
 
@@ -65,7 +65,7 @@ class DefinitionStore:
     asked: int = 0
 
     def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
-        """Return True if `ticket` is a successful write of definitions that this node does not need to send."""
+        """Return True if `ticket` is a successful write, and none of the written definitions must be sent to other members."""
         written = self.writing.get(ticket)
         return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
 
@@ -115,7 +115,7 @@ class DefinitionStore:
         return {key for key in keys if not any(key in some for some in there)}
 
     def named(self, keys: Iterable[Key]) -> None:
-        """Record as missing the definitions that ledger rows refer to and that this node does not have."""
+        """Record which definitions are missing: ledger rows refer to them, but this node does not have them."""
         self.missing |= self.absent(keys)
 
     def _work(self, out: Out) -> None:
@@ -131,7 +131,7 @@ class DefinitionStore:
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
     def lacking(self, message: DefinitionRequest, me: NodeId) -> None:
-        """If the request is addressed to this node, queue the requested definitions that it has on disk for multicast."""
+        """Handle a request for definitions. If it is addressed to this node, queue the stored definitions for multicast."""
         if message.of == me:
             self.to_multicast |= self.on_disk & set(message.definitions)
 
@@ -182,7 +182,7 @@ class DefinitionStore:
                 self._keep(message, out)
 
     def ask(self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out) -> None:
-        """Ask one member for the missing definitions: alternately the VM's own node and one of the other members.
+        """Request the missing definitions from one member. Attempts alternate between the VM's node and the other members.
 
         `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
         """

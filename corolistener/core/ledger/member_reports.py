@@ -40,7 +40,7 @@ def incoming(s: LedgerScope, node: NodeId) -> bool:
 
 
 def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
-    """Return True if the member reports no instance of the VM, and will not create an instance while this row is in force."""
+    """Return True if the member reports no instance of the VM, and will not start the VM until this ledger row changes."""
     peer, name = s.group.peers.get(node), row.vm.name
     if peer is None or node not in s.group.present or peer.disallowed or not peer.inventory.complete:
         return False
@@ -51,7 +51,7 @@ def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
 
 
 def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
-    """Return True if the node has no instance of the VM: it has reported that, or it is in `lost` (proven to run nothing)."""
+    """Return True if the node has no instance of the VM, according to its report or to a proof (the node is in `lost`)."""
     return node in lost or released(s, row, node)
 
 

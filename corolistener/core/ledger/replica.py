@@ -24,7 +24,7 @@ class Replica:
     open: bool = False
     committed: int = -1
     sure: frozenset[NodeId] = frozenset()
-    """The nodes that the ledger listed when it was last fully committed, loaded from the disk, or opened in a new term."""
+    """A snapshot of the ledger's nodes. It is taken when the ledger is loaded or fully committed, and when a term opens."""
     changed: dict[VmName, int] = field(default_factory=dict)
     acks: dict[NodeId, Version] = field(default_factory=dict)
     opening: Epoch | None = None
@@ -32,8 +32,8 @@ class Replica:
     proposing: bool = False
     """True while a ledger change that this node sent (`Append`) is in flight."""
     concerned: int = 0
-    """A counter that increases with each new term, and with each change to the row of a local VM: a VM that has an instance on
-    this node or is placed on it."""
+    """A change counter. It increases with each new term, and when the row of a local VM changes. A VM is local if it is placed
+    on this node or has an instance here."""
     unshelved: set[VmName] = field(default_factory=set)
     """VMs whose rows have changed since this node last checked whether it has their definitions."""
     stored: Version = Version()
@@ -45,11 +45,11 @@ class Replica:
     """True if an operator has forced the ledger to open using only the replicas of the current members."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
-    """The definitions that unwritten rows refer to."""
+    """The VM definitions that are referenced by ledger rows that are not on the disk yet."""
     texts_first: bool = False
     """True if the ledger write is delayed, because the VM definitions that its rows refer to must be written first."""
     new_texts: set[tuple[VmName, str]] = field(default_factory=set)
-    """Definitions that the master's ledger changes refer to for the first time. This node may not have their texts yet."""
+    """VM definitions that appear in ledger changes for the first time. This node may not have received them yet."""
     texts_until: Instant | None = None
     """The deadline after which ledger rows are written even if the definitions in `new_texts` have not arrived."""
     blank: bool = False
@@ -117,7 +117,7 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
 
 
 def _still_held(before: Placed, row: Placed, after: Ledger, panic: bool, released: Callable[[Placed, NodeId], bool]) -> str:
-    """Return why `row` must not take the VM from its holders in `before`; '' if it may. `after` contains the proofs."""
+    """Return why `row` must not move the VM off its nodes in `before`; '' if that is allowed. `after` contains the proofs."""
     name = row.vm.name
     left = [node for node in before.holders if node not in row.holders]
     kept = [node for node in left if after.proven(node) is None and (row.frozen or not released(before, node))]

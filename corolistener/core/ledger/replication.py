@@ -52,8 +52,8 @@ def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
-    """Return True if the nodes outside `nodes` are not a majority. Every committed change is then on the disk of at least one
-    node in `nodes`. If the total number of votes is even, exactly half of the votes is enough."""
+    """Return True if every majority includes at least one node in `nodes`. Every committed change is then on the disk of at
+    least one node in `nodes`. If the total number of votes is even, exactly half of the votes is enough."""
     device = max(s.quorum.device, s.quorum.offered)
     others = s.quorum.expected - device - sum(s.quorum.votes.get(node, 0) for node in nodes)
     return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
@@ -69,7 +69,7 @@ def count(s: LedgerScope) -> None:
     replica = s.replica
     if not replica.open:
         return
-    version, least = replica.version, replica.committed  # acknowledgements up to this index change nothing
+    version, least = replica.version, replica.committed  # acknowledgements up to this index cannot advance the committed index
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and same_term(ack, version)]
     on_disk = set[NodeId]()
     for index, node in sorted(acks, reverse=True):
@@ -211,8 +211,8 @@ def _track_changed(s: LedgerScope, rows: Rows) -> None:
 def propose(s: LedgerScope, rows: Rows) -> None:
     """Send the master's next ledger change. Only one change is in flight at a time.
 
-    The first change also marks the ledger as owned. This is safe because changes are sent only in a committed term: every later
-    majority includes a node that has stored that term and the ledger's owner.
+    The first change also makes the ledger's owner (the cluster id) final. This is safe because changes are sent only in a
+    committed term: every later majority includes a node that has stored that term and the ledger's owner.
     """
     s.replica.proposing = True
     if not s.replica.ledger.owned:
@@ -229,7 +229,7 @@ def may_propose(s: LedgerScope) -> bool:
 
 
 def keep(s: LedgerScope, now: Instant) -> None:
-    """Open a term if this node must do so, exchange definitions, and write changes that are not on the disk."""
+    """Maintain the replica: open a term if necessary, exchange VM definitions, and write pending changes to disk."""
     _open(s, now)
     _exchange_definitions(s, now)
     _write(s, now)

@@ -1,15 +1,17 @@
-"""When a term is opened, this module decides which members count as witnesses of committed changes.
+"""Decides which members count as witnesses when a term is opened. A witness is a member whose stored ledger can be trusted.
 
 A committed change is on the disks of a majority. So every majority includes a disk with that change, unless a disk loses data
 or is rolled back to an older state. A node with such a disk is *doubted*. There are two ways to detect this:
 
-- The node reports it: the marks in its file do not match (effects/ledger_sqlite), so the file was restored or copied.
+- The node reports it: the identifying marks in its ledger file do not match (effects/ledger_sqlite), so the file was restored
+  or copied.
 - Another member has recorded that the node once announced a newer version than the node has now. Each node stores the versions
   that the others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
 
 From its first term on, a ledger names its owner (`Ledger.cluster`). A machine from another cluster with the same name, ids and
-addresses has an intact file, maybe with a higher version. A member whose ledger's owner differs from the most common owner is a
-*stranger*, and is doubted. If no owner is the most common, all are strangers. An operator request does not make them witnesses.
+addresses has an intact file, maybe with a higher version. So the members compare their owners. A member that differs from the
+most common owner is a *stranger*, and is doubted. In a tie, all members with an owner are strangers. An operator request does
+not make them witnesses.
 
 A node is new if it has no ledger and the newest ledger does not list it. A new node never stored anything and cannot have lost
 data, so it counts as a witness. Otherwise no cluster could grow from one node to two. (Not covered: a node was reinstalled with
@@ -48,11 +50,11 @@ def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
 
 
 def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
-    """Log the members of a new view whose ledger is doubted, which means that it does not count as a witness.
+    """Log the members of a new view that are doubted: their ledger may have lost data, so they do not count as witnesses.
 
-    If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. The reason is not
-    kept if this node's ledger has a different owner than most members' ledgers, because that depends on which members are
-    present.
+    If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. Exception: this
+    node's ledger belongs to a different cluster than most ledgers. That reason is not kept, because it depends on which members
+    are present.
     """
     aliens = _strangers(s)
     for node in s.group.present:
@@ -87,7 +89,7 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
 
 
 def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId], enough: Enough, told: Enough) -> str:
-    """Return why the members that remember the ledger are too few; '' if they are enough. `found`: see `versions`."""
+    """Return an error text if too few members have a trusted ledger, else ''. `found`: the result of `versions`."""
     fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
     witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _new(s, node)]
     if enough(s, witnesses) or (not fresh and told(s, witnesses) and enough(s, s.group.present)):
@@ -97,8 +99,8 @@ def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId
 
 
 def _begun_only(s: LedgerScope) -> bool:
-    """Return True if all nodes are present and no ledger was ever modified: at most a first term was stored on some nodes.
-    In that case no newer data can exist elsewhere, so a node without a ledger also counts as a witness."""
+    """Return True if all nodes are present and the ledger has never had a change. Some nodes may have stored a first term. In
+    that case no newer data can exist elsewhere, so a node without a ledger also counts as a witness."""
     present, peers = set(s.group.present), s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
     all_here = listed <= present and all(whole.nodes <= present for whole in s.quorum.wholes)

@@ -1,1 +1,1 @@
-"""Mastership: the election, the duties of a master (address, locks, service), and former masters that may still hold them."""
+"""Elects the master, manages its duties (address, locks, service), and tracks former masters that may still hold them."""

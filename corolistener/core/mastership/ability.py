@@ -1,4 +1,4 @@
-"""Whether this node can take the duties of a master, and how it reports that to the members (safety.md, rule 17).
+"""Decides whether this node is fit to be master, and reports the result to the members (safety.md, rule 17).
 
 The daemon checks the required directories, network device and hook before they are needed. A persistent problem makes the
 node ineligible. The node becomes eligible again after a much longer time without a problem, so an unstable disk causes
@@ -35,7 +35,7 @@ def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Apply a probe result that has lasted long enough, and report a change to the members."""
+    """Apply the probe result once it has been stable for long enough. Report any change to the members."""
     ability = s.ability
     due = _due(s)
     if due is not None and now >= due:

@@ -35,8 +35,7 @@ def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame 
 
 
 def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
-    """Yield (device, count, ms since the last occurrence) for each device to which another program recently added
-    the cloud IP."""
+    """Yield (device, count, ms since the last time) for each device on which another program recently added the cloud IP."""
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last

@@ -1,4 +1,4 @@
-"""Finds differences between members in the settings that other members rely on.
+"""Compares the members' settings, as far as other members rely on them. Each node reports these settings in its Hello.
 
 Each node reports these settings in its Hello. A difference affects no decision. It is logged and shown in the status, because
 an operator would otherwise easily miss it while troubleshooting.
@@ -13,7 +13,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import NodeId
 
 DEFAULT = "default"
-"""The text that is shown for a setting that a node does not report because the setting has its default value."""
+"""The text that is shown for an unreported setting. Nodes do not report settings that have their default value."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,13 +15,13 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, Ticket
 
 AT_ONCE, CALM_MS, LONGEST_PAUSE = 5, 10_000, 16
-"""Limits for correcting changes that another program makes to a duty. The first 5 corrections are immediate. Later corrections
-have a back-off of up to 16 times `retry_first_ms`, until the program has changed nothing for 10 s. Otherwise two programs that
-undo each other's work would use a whole processor."""
+"""Rate limits for undoing another program's changes to a master resource, such as the cloud IP. The first 5 corrections are
+immediate. Later corrections have a back-off of up to 16 times `retry_first_ms`, until the program has changed nothing for 10 s.
+Otherwise two programs that undo each other's work would use a whole processor."""
 
 
 class DutyName(Enum):
-    """The duties, in the order in which a master takes them."""
+    """The resources that a master holds (its duties), in the order in which it acquires them."""
 
     ADDRESS = "address"
     DATABASE = "database"
@@ -35,7 +35,7 @@ class Duty:
     """One duty of a master.
 
     - `had`: whether this node holds the duty; None if unknown, for example during an action or after a failed action.
-    - `found`: True if a previous daemon process of this boot left the duty held, and an action must still verify that.
+    - `found`: True if the duty was inherited from a previous daemon process of this boot, and is not verified yet.
     - `undone`: True if another program changed the duty's state while an action was in flight.
     - `hard`: True if the latest action kills the service instead of stopping it cleanly.
     """
@@ -86,7 +86,7 @@ class Duty:
 
     @property
     def keeps(self) -> bool:
-        """True if the duty is held or being taken. It is then kept, even if the conditions for taking it are no longer met."""
+        """True if the duty is held or being acquired. Such a duty is kept even if this node could not acquire it again now."""
         return self.had is True or (self.ticket is not None and self.toward)
 
     @property
@@ -96,7 +96,7 @@ class Duty:
 
     @property
     def maybe(self) -> bool:
-        """True if this node may hold the duty and has not begun to release it."""
+        """True if this node possibly holds the duty and has not begun to release it."""
         return self.had is not False and (self.ticket is None or self.toward)
 
     def disturbed(self, given: bool, now: Instant, timing: Timing) -> None:
@@ -115,7 +115,7 @@ class Duty:
             self.undone = self.undone or given or self.toward
 
     def doubt(self) -> None:
-        """Mark the state of a released duty as unknown, so that the duty is released again."""
+        """Mark the state of a released duty as unknown, so that the release action runs again."""
         if self.ticket is None and self.had is False:
             self.had = None
 
@@ -127,7 +127,7 @@ class Duty:
 class Duties:
     """All duties of a master.
 
-    `appeared` maps each device on which other programs put the cloud IP to the number of occurrences and the time of the last.
+    `appeared` records, for each device, how often and when other programs last added the cloud IP to the device.
     """
 
     address: Duty = field(default_factory=lambda: Duty(DutyName.ADDRESS))
@@ -147,7 +147,8 @@ class Duties:
         self.address.had = self.address.found = found.address
         self.service_lock.had = self.service_lock.found = Lock.SERVICE in found.locks
         self.relocated_lock.had = self.relocated_lock.found = Lock.RELOCATED in found.locks
-        # A node without a lease releases the lock first. A hook may report a service that is half stopped as stopped.
+        # A missing lock does not show that the service has stopped: a node without a lease releases the lock first. The hook
+        # may also report a partly stopped service as stopped.
         self.service.found = found.service or (found.started and not self.service_lock.had)
         self.service.had = True if self.service.found else None if self.service_lock.had else False
         if not self.nothing_held:
@@ -181,10 +182,11 @@ class Duties:
         return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible())
 
     def taken(self, addressed: bool) -> bool:
-        """Return whether the master has taken its duties as far as it can, so that its other work may start.
+        """Return whether the master has finished its first attempt to acquire its duties, so that its other work may start.
 
-        A duty that failed and is being retried counts as taken, and so do the later duties that wait for it. Otherwise a
-        service that cannot start would block unrelated work: changes of corosync.conf, and the readmission of nodes.
+        A failed duty that is being retried does not delay that work. Neither do the duties that depend on the failed duty.
+        Otherwise a service that cannot start would block unrelated work: changes of corosync.conf, and the readmission of
+        nodes.
         """
         if addressed and not self.address.attempted:
             return False
@@ -219,7 +221,9 @@ def wanted(duties: Duties, acting: bool, no_other_holder: bool, planned: bool, a
 
 
 def _wanted_while_releasing(duties: Duties, planned: bool) -> dict[DutyName, bool]:
-    """Return the wanted duties of a node that does not act. A handover keeps address and locks while the service stops."""
+    """Return the duties to keep while this node is not acting as master.
+
+    In a planned handover, the node keeps the cloud IP and the locks until the service has stopped."""
     serving = duties.service.had is not False or duties.service.ticket is not None
     late = planned and serving and not (duties.service.tried and not duties.service.toward)
     kept = {duty.name: late and duty.had is True for duty in duties.all()}

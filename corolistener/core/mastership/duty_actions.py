@@ -1,4 +1,4 @@
-"""Actions that take or release the duties of a master, and the phase that results from them."""
+"""Builds the actions that acquire or release the duties of a master, and derives the node's phase from the duties."""
 
 from typing import assert_never
 
@@ -97,7 +97,7 @@ def tell(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
 
 
 def phase_of(duties: Duties, acting: bool, no_other_holder: bool, addressed: bool, rewriting: bool) -> Phase:
-    """Return the phase of this node: how far it has taken or released the duties of a master."""
+    """Return this node's phase: its progress in acquiring or releasing the duties of a master."""
     if not acting:
         return Phase.IDLE if duties.nothing_held else Phase.RELEASING
     if addressed and not (duties.address.had or duties.address.tried):

@@ -90,7 +90,9 @@ def elect(
 def _with_newest_file(
     candidates: tuple[Candidate, ...], against: dict[Candidate, tuple[Ineligible, ...]], agreed: ConfigId
 ) -> list[Candidate]:
-    """Return the candidates with the newest file among those that lack only the agreed file, or else are also unable."""
+    """Return the fallback candidates: those with the newest file among the members that lack the agreed corosync.conf.
+
+    Members that are unable to take the master's duties are considered only if there is no other fallback candidate."""
     spare = [each for each in candidates if against[each] == (Ineligible.CONFIG,)]
     spare = spare or [each for each in candidates if against[each] == (Ineligible.CONFIG, Ineligible.UNABLE)]
     newest = max((each.file for each in spare), default=agreed)

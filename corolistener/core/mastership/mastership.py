@@ -1,4 +1,4 @@
-"""Mastership: which node is master, whether this node may act as master, and which duties it then takes and releases."""
+"""Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
@@ -71,7 +71,7 @@ def choose(s: MastershipScope) -> Facts:
         if master == s.elected.master:
             break
         s.elected.master = master
-        if master is not None:  # keep `first` while there is no master: the same node may be elected again
+        if master is not None:  # do not reset `first` while there is no master, because the same node may be elected again
             s.elected.first = master if s.elected.starting or master == s.elected.first else NodeId(0)
         s.role.verdicts.clear()  # members ignore verdicts of the former master that are still in flight
         s.group.step()
@@ -114,12 +114,14 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
 
 
 def here(s: MastershipScope) -> bool:
-    """Return whether another reachable node may hold the service. If quorum is not exclusive, absent nodes count too."""
+    """Return whether another reachable node may be running the service.
+
+    If two partitions can both have quorum, unreachable nodes count too."""
     return any(since is None or not s.quorum.exclusive for node, since in s.holders.possible.items() if node != s.me)
 
 
 def holder_excluded(s: MastershipScope, node: NodeId, now: Instant) -> bool:
-    """Return whether a node can no longer run the service: it is unreachable, and a proof exists or the wait is over."""
+    """Return whether an unreachable node can no longer run the service, because a proof exists or its timeout has expired."""
     since = s.holders.possible[node]
     if since is None:
         return False
@@ -131,7 +133,8 @@ def holder_excluded(s: MastershipScope, node: NodeId, now: Instant) -> bool:
 def holder_deadline(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
     """Return the time by which a node that has been unreachable since `since` must have stopped the service.
 
-    The wait is the longer of the time that is configured on this node and the time that the unreachable node announced.
+    Two timeouts are compared: this node's setting and the value that the unreachable node announced. The longer timeout
+    applies.
     """
     known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.holder_deadline_ms
     return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
@@ -159,8 +162,8 @@ def no_other_holder(s: MastershipScope, now: Instant) -> bool:
 
 
 def may_act(s: MastershipScope, now: Instant) -> bool:
-    """Return whether this node may act as master: it is elected, and has quorum and a lease. To start acting, it also needs a
-    settled view, and no other reachable node may still hold the service."""
+    """Return whether this node may act as master: it is elected, and has quorum and a lease. Two more conditions apply before
+    it starts to act: the view is settled, and no other reachable node can still be running the service."""
     return (
         s.mode in (Mode.ADOPTING, Mode.RUNNING)
         and s.elected.master == s.me
@@ -236,7 +239,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
-    """Start an action for each duty that is due, is adopted but not verified, or takes too long to stop."""
+    """Start an action for each duty that needs one: it is due, it was adopted and must be verified, or its stop is overdue."""
     for duty in s.duties.all():
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
         late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
@@ -302,7 +305,9 @@ def say(s: MastershipScope, now: Instant) -> None:
 
 
 def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
-    """Leave the group when nothing runs here, or if this node cannot check its VMs. `held`: this node may still serve."""
+    """Leave the group once nothing runs here, or at once if this node cannot check its VMs.
+
+    `held` is True if this node may still hold a duty of the master, such as the service."""
     still = not held and (watchdog.suspended(s) or watchdog.all_exempt(s, now)) and not image_locks.leaves_locks(s)
     still = still and (departure.told_at_rest(s) or not unlisted.named(s))
     if _blind(s):
@@ -313,12 +318,12 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
 
 
 def _blind(s: MastershipScope) -> bool:
-    """Return whether all duties are released, but the ledger has VMs here that this node cannot see without a hypervisor."""
+    """Return whether all duties are released, but this node has no hypervisor to check the VMs that the ledger places here."""
     return s.duties.nothing_held and not s.config.vms.hypervisor and bool(s.replica.ledger.at.get(s.me))
 
 
 def _believed_to_hold(s: MastershipScope) -> bool:
-    """Return whether other members wait for this node to release its duties, and it has not sent `Released` in this view."""
+    """Return whether other members are waiting for this node's `Released` message, which it has not sent in this view."""
     peer = s.group.peers.get(s.me)
     return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.epoch
 
@@ -352,7 +357,7 @@ def _leave(s: MastershipScope, now: Instant) -> None:
 
 
 def forget(s: MastershipScope, now: Instant) -> None:
-    """Remove possible holders that can no longer run the service. Only a member of the primary view can know that."""
+    """Remove the nodes that can no longer run the service from `holders`. Only a member of the primary view may decide that."""
     if s.quorate and s.standing.epoch == s.group.epoch:
         for node in [node for node in s.holders.possible if node != s.me and holder_excluded(s, node, now)]:
             del s.holders.possible[node]

@@ -1,4 +1,4 @@
-"""Possible holders: nodes that may still run the service, reachable or not."""
+"""Tracks the possible holders: all nodes, reachable or not, that may still be running the service."""
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership.facts import (
@@ -29,7 +29,7 @@ def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
 
 
 def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
-    """Mark a possible holder as unattended: the node is in the ring, but no daemon there can stop the service."""
+    """Mark a node that may run the service as unattended: it is in the ring, but has no daemon that could stop the service."""
     if s.holders.possible.get(fact.node, now) is None:
         s.holders.unattended.add(fact.node)
     if s.group.open:
@@ -37,7 +37,7 @@ def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
 
 
 def _need_proofs(s: MastershipScope) -> None:
-    """If the cluster has a database, require a proof for every unreachable possible holder, by marking it as unattended.
+    """If the cluster has a database, require a proof for each unreachable node that may run the service (`unattended`).
 
     A new primary database is promoted only after a proof that the old primary has stopped. A timeout is not enough, because
     clients may still be writing to the old primary.
@@ -59,10 +59,11 @@ def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
 
 
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
-    """Update the possible holders of the service from the new view.
+    """Update the list of nodes that may still run the service (possible holders) from the new view.
 
-    A possible holder is marked as unattended (it has no daemon that could stop the service) if it was declared absent, or if it
-    ran the service before and is now in the ring without its daemon.
+    A possible holder is unattended if it has no daemon that could stop the service. There are two cases:
+    - The node was declared absent.
+    - The node ran the service before, and is now in the ring without its daemon.
     """
     formed = fact.formed
     known = {node for node, since in s.holders.possible.items() if since is not None} - s.holders.doubted
@@ -87,10 +88,10 @@ def _possible_holders(s: MastershipScope, formed: Formed, now: Instant) -> dict[
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
-    """Add all missing nodes as possible holders, unless the members that have a record of earlier views form a quorum.
+    """Assume that any missing node may still run the service, unless the members with a known history form a quorum.
 
-    Without such a quorum, a missing node may have run the service in a view of which no member has a record. If this node is
-    already the acting master, no nodes are added.
+    A member has a known history if it has a record of earlier views. Without a quorum of such members, a missing node may have
+    run the service in a view that no member knows about. If this node is already the acting master, no nodes are added.
     """
     present = set(s.group.present)
     if not s.role.acting and not s.quorum.trusts(s.holders.remembering & present):

@@ -36,8 +36,8 @@ class Holders:
     stop the service, or had no daemon when they were lost. With a database, the set includes all unreachable possible
     holders."""
     absent: set[NodeId] = field(default_factory=set)
-    """Nodes that were declared absent during the current view formation. Once the view is formed, the possible holders among
-    these nodes are marked as unattended."""
+    """The nodes that were declared absent during the current view formation. If such a node may still run the service, it is
+    marked as unattended when the view is formed."""
     doubted: set[NodeId] = field(default_factory=set)
     """Nodes that count as possible holders only as a precaution, because the members have no reliable record of which node ran
     the service."""

@@ -1,4 +1,4 @@
-"""How long the service may run after this node lost the right to run it, and when it is killed (safety.md, rule 4).
+"""Limits how long the service may keep running after this node has lost the right to run it (safety.md, rule 4).
 
 The other nodes start the service `lease + grace` after they lost contact with this node. So the service must be gone by then,
 even if an orderly stop takes longer."""
@@ -13,7 +13,7 @@ from corolistener.ids import Instant
 
 
 def may_last_ms(known: Known) -> int:
-    """Return for how many ms after the end of its lease a node's service may still run."""
+    """Return the maximum time (ms) that a node's service may keep running after the node's lease ends."""
     return max(known.grace_ms, known.stop_ms)
 
 
@@ -50,8 +50,8 @@ def orderly_ms(serves_ms: int, timing: Timing) -> int:
 def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
     """Set the deadline for a clean stop of the service, after which the service is killed.
 
-    In a planned handover, the service gets its full stop timeout. After the loss of the lease, the time is counted from the end
-    of the lease, even if this process noticed the loss later.
+    In a planned handover, the service gets its full stop timeout. If the lease was lost, the timeout starts at the lease's
+    expiry, even if this process noticed the expiry later.
     """
     if s.role.acting or s.duties.service.had is False:
         s.role.kill_at = None

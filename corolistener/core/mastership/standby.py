@@ -31,7 +31,7 @@ def stale(s: MastershipScope) -> bool:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Make this node's database server a standby of the master's server, unless this node may still have to stop a primary."""
+    """Make the local database server a standby of the master's server. Wait while a local primary may still be running."""
     me, master = s.entry(s.me), s.elected.master
     primary = s.entry(master) if master not in (None, s.me) else None
     if not s.config.serving.promotes or me is None or me.replication is False or primary is None:

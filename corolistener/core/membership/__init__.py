@@ -1,1 +1,1 @@
-"""Membership decides which nodes are members and what they agree on: processes, Hellos, the view, and the lease."""
+"""Decides which nodes are members of the cluster. Covers daemon processes, Hello messages, the view and the lease."""

@@ -19,7 +19,7 @@ def announced(s: MembershipScope) -> Known:
 
 
 def known(s: MembershipScope, upto: int) -> bool:
-    """Return True if the term is committed (`upto` >= 0) and its ledger has this node's current announcement."""
+    """Return True if the term is committed (`upto` >= 0) and the ledger has this node's current boot id and timeouts."""
     return upto >= 0 and s.group.settled and s.me in s.group.peers and s.replica.ledger.known.get(s.me) == announced(s)
 
 

@@ -1,7 +1,7 @@
 """The daemon acts only if the running corosync belongs to the cluster in corosync.conf. This module checks that.
 
-Rule: safety.md, "Rules that attacks on the running system added", 21. If corosync was started with another file, such as a
-sample, the disk has the real cluster's corosync.conf, settings and ledger, but the ring is not the real cluster's."""
+Rule: safety.md, "Rules that attacks on the running system added", 21. corosync may have been started with another file, such as
+a sample. The files on disk (corosync.conf, settings, ledger) then belong to the real cluster, but the ring does not."""
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.protocol.events import CorosyncConfigVersion
@@ -28,7 +28,7 @@ def foreign(s: MembershipScope) -> str:
 def _may_have(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
     """Return True if the address matches, or may be changing because corosync runs the file's previous or next version.
 
-    Any other version explains nothing: a sample file may have the cluster's name and node id, and any version or none (0).
+    Other versions get no such tolerance. A sample file can have the cluster's name and node id, with any version or none (0).
     """
     version = s.local_file.file.version
     neighbours = (s.local_file.replaced or version - 1, version + 1)

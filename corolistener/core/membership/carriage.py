@@ -23,8 +23,8 @@ def sending_lost(s: MembershipScope) -> Facts:
 
 
 def notice_stall(s: MembershipScope, now: Instant) -> None:
-    """Log once when the ring stops delivering messages, and once when it recovers. A stall lets the lease expire, and no other
-    log entry shows that cause."""
+    """Log once when the ring stops delivering messages, and once when it recovers. A stall makes the lease expire, and no other
+    log entry would explain the expiry."""
     lease = s.lease
     if lease.stalled:
         if lease.in_flight is None and lease.returned:

@@ -1,10 +1,10 @@
 """Stops corosync on this node if a broken link prevents a stable ring: two nodes reach a third node, but not each other.
 
-Each of the two nodes keeps trying to form a ring with the third node and without the other node. With corosync 3.1.7 the third
-node was in a ring for 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a lease therefore
-learns which links work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside this ring stops
-its own corosync. The node starts corosync again when it could be part of the ring, or when the other nodes need it for quorum
-(decisions/0021)."""
+Each of the two nodes keeps trying to form a ring with the third node and without the other node. In a test with corosync 3.1.7,
+the third node was in a ring for only 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a
+lease therefore learns which links work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside
+this ring stops its own corosync. The node starts corosync again when it could be part of the ring, or when the other nodes need
+it for quorum (decisions/0021)."""
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
 from corolistener.core.membership.scope import MembershipScope
@@ -64,7 +64,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 
 
 def _obstructs(s: MembershipScope) -> bool:
-    """Return whether other nodes can form a stable ring with quorum, and this node reaches that ring but cannot be in it."""
+    """Return whether this node disturbs a stable, quorate ring of other nodes: it reaches that ring, but is not part of it."""
     links, ring = s.connectivity.links, _ring(s, s.connectivity.links)
     return s.me not in ring and _quorum(s, ring) and any(hear(links, s.me, node) for node in ring)
 

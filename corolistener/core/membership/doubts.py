@@ -1,4 +1,4 @@
-"""This module finds the members whose ledger does not count as a witness of committed changes, from their Hellos.
+"""Uses the Hellos to find the members whose ledger may lack committed changes. These members do not count as witnesses.
 core/ledger/witnesses explains the rules."""
 
 from collections import Counter
@@ -30,8 +30,8 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
 def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
     """Return True if the sender of `hello` now has an older ledger version than it once reported to `witness`.
 
-    A heartbeat can overtake a Hello. So a process that already shares a view with the witness may have announced a version of
-    this ring that is newer than the one in its Hello.
+    Exception: the sender already shares a view with the witness, and the reported version is from this ring. The sender's
+    heartbeat can then have overtaken its Hello, and reported a newer version than the Hello.
     """
     overtaken = witness in hello.view and remembered.seq == hello.ring.seq
     return NOTHING < hello.ledger < remembered and not overtaken

@@ -1,4 +1,4 @@
-"""Facts are the conclusions of membership and of the election. `core/reactions` lists the functions that react to each fact."""
+"""Facts are notifications from membership and the election to other packages. `core/reactions` lists their handlers."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -82,14 +82,14 @@ class Readmitted:
 
 @dataclass(frozen=True, slots=True)
 class ViewFormed:
-    """A new view was formed. All its members have computed the same view."""
+    """A new view was formed. All members have computed the same result."""
 
     formed: Formed
 
 
 @dataclass(frozen=True, slots=True)
 class PrimaryViewJoined:
-    """This node is in a quorate view, for the first time since that view was formed."""
+    """This node has become a member of a quorate view. This fact is reported once per view."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """One member of the view, as its Hello and its later messages describe it. This node has a `Peer` too."""
+    """The data about one member of the view, from its Hello and its later messages. This node has a `Peer` too."""
 
     boot: str
     incarnation: str
@@ -52,7 +52,7 @@ NOWHERE = Epoch()
 
 
 def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behind: bool = False) -> Peer:
-    """Return the `Peer` that a Hello describes. `behind` is True if the node rejoins a view that continued without it."""
+    """Return the `Peer` that a Hello describes. `behind` is True if the cluster has continued without the node."""
     announced = hello.boot, hello.lease_ms, hello.grace_ms, hello.watchdog_ms, hello.weak, hello.stop_ms
     known = Known(node, *announced, hello.later) if hello.lease_ms else None
     return Peer(
@@ -131,7 +131,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
 
 
 def _by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[NodeId], frozenset[NodeId]]:
-    """Return the nodes with the newest epoch (sorted), the nodes that they list as restarting, and the nodes left behind."""
+    """Return three groups of nodes: those with the newest epoch (sorted), those that are restarting, and those left behind."""
     key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
     newest = max(key.values())
     current = sorted(node for node in hellos if key[node] == newest)
@@ -154,9 +154,9 @@ def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: fro
 
 
 def _possible_holders(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
-    """Return the possible holders of the service, and those of them that are absent and reported as unattended."""
-    # Ignore the `claims` of nodes with an older epoch. They can list a possible holder of the service that the cluster has
-    # since ruled out, and no member could rule it out a second time.
+    """Return the nodes that may still run the service, and the subset that is absent and has no daemon (`unattended`)."""
+    # Ignore the `claims` of nodes with an older epoch. Such claims can name a node that the cluster already knows to have
+    # stopped the service. No member could establish that a second time.
     told = hellos.values() if hellos[current[0]].epoch == NOWHERE else [hellos[node] for node in current]
     claimed = {n for hello in told for n in hello.claims if n not in hellos}
     claimed |= {node for node, hello in hellos.items() if hello.holding}
@@ -165,13 +165,13 @@ def _possible_holders(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tup
 
 
 def _next_epoch(hellos: dict[NodeId, Hello], ring: RingId) -> Epoch:
-    """Return the epoch of the new view: the step after the last view that any member had in this ring."""
+    """Return the epoch of the new view. Its step is one higher than the highest step that any member has had in this ring."""
     step = max((hello.epoch.step for hello in hellos.values() if hello.epoch.seq == ring.seq), default=-1)
     return Epoch(ring.seq, step + 1)
 
 
 def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:
-    """Return the nodes that all nodes in `current` had in their view when they sent their Hello, and that kept their lease.
+    """Return the nodes that never left the view: they kept their lease, and every node in `current` lists them in its Hello.
 
     The newest view cannot have continued without such a node, even if its Hello has an older `epoch`. An older epoch has two
     harmless causes: a restarted daemon has no epoch until it has received the vote counts, and the epoch can advance while a

@@ -26,7 +26,7 @@ class Group:
       the ring change, and nothing is decided between the two reports.
     - `sent`: the ring and the group of this node's Hello in flight.
     - `epoch`: the epoch of the view. It advances with every delivered change of the view or of the master.
-    - `unawaited`: the nodes that rounds in this ring and group do not wait for. A node is removed when it sends a Hello.
+    - `unawaited`: the nodes whose Hello is not awaited in this ring and group. A node is removed when it sends a Hello.
     - `committed`: the newest configuration that was committed in this ring and group.
     """
 
@@ -123,8 +123,7 @@ class Group:
         }
 
     def ledger_owned(self) -> None:
-        """Record that the ledger was modified. From then on, every majority includes a node that stored the
-        ledger's cluster id."""
+        """Record that the ledger has had a change. From now on, every majority includes a node that stores the cluster id."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_round(self, now: Instant) -> None:
@@ -133,8 +132,10 @@ class Group:
         self.said.clear()
 
     def _fresh(self) -> None:
-        """Reset the state of the former ring and group.
-        All members do this at the same point of the message order, but they may open a round at different points."""
+        """Reset the state that belongs to the previous ring and group.
+
+        All members do this at the same position in the message order. In contrast, they may open a round at different
+        positions."""
         self.joined = self.ring.seq != NO_RING.seq and self.me in self.members
         self.unawaited.clear()
         self.freed.clear()
@@ -289,7 +290,7 @@ class Group:
         return formed
 
     def silent(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
-        """Return the nodes to declare absent: no Hello in the open round, no heartbeats, or a daemon that did not return."""
+        """Return the nodes to declare absent because their Hello, heartbeat or daemon restart has timed out."""
         found: set[NodeId] = set()
         if self.open and now >= self.round_since + hello_ms:
             found |= {node for node in self.awaited if now >= self.spoke.get(node, self.round_since) + hello_ms}

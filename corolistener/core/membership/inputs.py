@@ -1,4 +1,4 @@
-"""The few values that lower layers of the core read from higher layers. No other data of higher layers is visible.
+"""Defines the few values that lower layers of the core may read from higher layers. All other data is hidden from them.
 
 Membership needs these values because a heartbeat acknowledges the stored ledger version, and quorum is checked against
 corosync.conf. Both belong to higher layers. All values are read-only, and mypy checks that the objects of the higher layers

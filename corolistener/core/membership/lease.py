@@ -43,15 +43,18 @@ class Sent:
 
 @dataclass(slots=True)
 class Lease:
-    """This node's right to act. It starts at the send time of this node's newest confirmed heartbeat.
+    """This node's right to act. The lease period starts at the time when the newest confirmed heartbeat was sent.
 
-    A heartbeat is confirmed when three conditions hold: it was delivered back to this node in ring R, corosync reports R as
-    quorate, and members that form a quorum with this node had their heartbeats delivered after it in R. So every later quorate
-    view without this node is newer than the heartbeat.
+    A heartbeat is confirmed when three conditions hold:
+    - The heartbeat was delivered back to this node in ring R.
+    - corosync reports R as quorate.
+    - Heartbeats of other members were delivered later in R, and these members form a quorum with this node.
+
+    So any later quorate view that excludes this node is formed after the heartbeat was sent.
     """
 
     duration_ms: int
-    """The length of the lease (ms): the configured value, but never longer than the other nodes assume."""
+    """The length of the lease (ms). It is the configured value, limited to the value that the other nodes assume."""
     ever_held: bool = False
     """True if this process has ever held a lease."""
     ended_at: Instant | None = None
@@ -67,7 +70,7 @@ class Lease:
     """True if a heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
 
     def stalls_at(self, stalled_ms: int) -> Instant | None:
-        """Return when to log the heartbeat in flight as late; None if already logged, or if no heartbeat is in flight."""
+        """Return when the heartbeat in flight must be logged as late; None if it was logged or does not exist."""
         return Instant(self.in_flight + stalled_ms) if self.in_flight is not None and not self.stalled else None
 
     def valid(self, now: Instant) -> bool:

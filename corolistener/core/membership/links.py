@@ -7,7 +7,7 @@ from itertools import combinations
 from corolistener.ids import Instant, NodeId, Ticket
 
 Links = Mapping[NodeId, Collection[NodeId]]
-"""Maps each node to the nodes that it reaches, by its own report. Nodes that sent no report are missing."""
+"""Maps each node to the nodes that it reports as reachable. Nodes that sent no report are omitted."""
 
 
 @dataclass(slots=True)

@@ -13,8 +13,8 @@ process.
   the absent node sends a Hello later.
 - A node is in the group while any of its processes is in the group. Exception: the daemon has left, and all remaining processes
   had joined before the daemon's Hello. The exception ends when any process joins, because all members must agree on the group,
-  and a new member cannot distinguish the remaining processes from a daemon whose Hello is still to come. A round then waits for
-  the node as it waits for a silent daemon.
+  and a new member cannot distinguish the remaining processes from a daemon whose Hello is still to come. View formation then
+  treats the node like a node with a silent daemon.
 - A new member can identify a daemon only by a Hello that is delivered after the member joined. So the exception applies only if
   the daemon has sent a Hello since the last join. Otherwise, all members report a group change when any process of that node
   leaves, because that process could be the daemon.

@@ -1,9 +1,10 @@
 """This module restores quorum that was lost in a configuration reload, if votequorum does not restore it by itself.
 
 At a reload, every node reads its own file and announces its expected votes, but only if the number has changed on that node.
-Only an announcement can lower the votes needed. While files differ, announcements can cross: then all nodes expect 3 votes but
-need 4, and later reloads find no new number. So this module sets the expected votes to what this corosync itself expects, never
-to another number (decisions/0011). core/model/quorum checks for a majority of all votes."""
+Only such an announcement can lower the quorum threshold. While the nodes have different files, their announcements can race.
+For example, all nodes then expect 3 votes, but quorum needs 4. Later reloads do not correct this, because no number changes. So
+this module sets the expected votes explicitly. It always uses the number that the local corosync expects (decisions/0011).
+core/model/quorum checks for a majority of all votes."""
 
 from collections.abc import Collection
 
@@ -31,8 +32,9 @@ def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
 
 
 def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
-    """Return True if votequorum's threshold is too high: above both a majority of the locally expected votes and a majority of
-    the votes present."""
+    """Return True if votequorum's quorum threshold is too high.
+
+    That is true if it exceeds both a majority of the locally expected votes and a majority of the present votes."""
     there = sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
     return quorum.own > 0 and max(quorum.own, there) // 2 + 1 < quorum.needed
 

@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId
 
 @dataclass(slots=True)
 class Pace:
-    """When the core was called, and when it must be called again."""
+    """The timing of the core's steps: the time of the last step, and the deadlines for the next step."""
 
     last_step: Instant = Instant(0)
     deadline: Instant | None = None
@@ -43,7 +43,7 @@ class MembershipScope:
     why_not: Reason = Reason.NOT_MASTER
     """Why this node is not acting as master, or why it last stopped acting as master."""
     adopt_until: Instant | None = None
-    """The time until which a new daemon leaves the duties and VMs of the former process unchanged."""
+    """Until this time, a new daemon does not change the duties and VMs that it inherited from the previous process."""
 
     group: Group
     processes: Processes

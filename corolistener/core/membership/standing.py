@@ -1,4 +1,4 @@
-"""This node's record of its last primary view. It determines whether the node can rejoin without readmission by the master."""
+"""Records this node's last primary view. The record determines whether the master must readmit the node when it rejoins."""
 
 from dataclasses import dataclass
 
@@ -11,7 +11,7 @@ class Standing:
 
     epoch: Epoch = Epoch()
     lease_expired: bool = False
-    """True if this node's lease has expired since the node was in the view `epoch`."""
+    """True if this node's lease has expired after the node's last primary view (`epoch`)."""
     held_resources: bool = False
     """True if this node still held master duties or managed VMs while it had no lease."""
     primary_joined: bool = False

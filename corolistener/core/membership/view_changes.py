@@ -1,4 +1,4 @@
-"""This module applies changes of ring, group, quorum and peers to the view, and reports facts to the other packages."""
+"""Updates the view when the ring, the group, quorum or a peer changes. Notifies the other packages of the results."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -151,7 +151,7 @@ def recalled(s: MembershipScope) -> None:
 
 
 def shorten(s: MembershipScope, lease_ms: int) -> None:
-    """Apply a shorter lease duration at once, even to the current lease, because other nodes will soon rely on the new value.
+    """Apply a shorter lease duration at once, even to the current lease. The other nodes will soon rely on the new value.
 
     A longer duration takes effect only after the ledger contains it (`_belong`).
     """
@@ -232,7 +232,7 @@ def _as_announced(s: MembershipScope) -> bool:
 
 
 def keep_up(s: MembershipScope, now: Instant) -> Facts:
-    """Take part in a quorate view, and send this node's Hello and heartbeat when they are due."""
+    """Update this node's membership in a quorate view. Send this node's Hello and heartbeat when they are due."""
     if s.quorate and s.group.settled and s.me in s.group.peers:
         yield from _belong(s)
     yield from _hello(s)
@@ -240,8 +240,8 @@ def keep_up(s: MembershipScope, now: Instant) -> Facts:
 
 
 def _belong(s: MembershipScope) -> Facts:
-    """Take part in a quorate view. If two partitions can both be quorate (two_node), the view does not count as primary while
-    an unreachable node could still run the service."""
+    """Record that this node is a member of a quorate view. If two partitions can both be quorate (two_node), the view does not
+    count as primary while an unreachable node could still run the service."""
     if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
     if not s.out.hello:
@@ -270,7 +270,7 @@ def _hello(s: MembershipScope) -> Facts:
 
 
 def beat(s: MembershipScope, now: Instant) -> None:
-    """Send a heartbeat when it is due, and extend the lease."""
+    """Send a heartbeat when it is due, and renew the lease."""
     timing = s.config.timing
     count = s.lease.send(now, timing.heartbeat_ms)
     if count is not None:
@@ -284,7 +284,7 @@ def beat(s: MembershipScope, now: Instant) -> None:
 
 
 def declare_absent(s: MembershipScope, now: Instant) -> None:
-    """Declare silent nodes absent, if this node has the lowest id of the members that are not silent."""
+    """Declare silent nodes absent. Only the responsive member with the lowest id does this."""
     timing, group = s.config.timing, s.group
     lease_ms = timing.lease_ms if s.lease.valid(now) else None
     silent = group.silent(now, timing.hello_ms, lease_ms, timing.restart_ms)

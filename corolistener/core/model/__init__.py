@@ -1,1 +1,1 @@
-"""The data types of the core: settings, nodes, VMs, ledger rows, quorum. None of it depends on time."""
+"""The data types of the core: settings, nodes, VMs, ledger rows, quorum. These types do not depend on time."""

@@ -116,7 +116,7 @@ class Timing:
     margin_ms: int = 1000
     agent_ms: int = 5000
     reconcile_ms: int = 90_000
-    """How long a quarantined member has to destroy its outdated instances. One attempt may take 60 s (the lane timeout)."""
+    """Time limit for a quarantined member to destroy outdated instances. One attempt may take 60 s (the lane timeout)."""
     start_grace_ms: int = 60_000
     """How long fence agents wait, after the cluster starts, for a node that no member has seen yet."""
 
@@ -140,7 +140,7 @@ class Timing:
 
     @property
     def holder_deadline_ms(self) -> int:
-        """How long a former master needs, at most, to release the service after contact with it was lost."""
+        """The maximum time that a former master needs to stop the service after the other nodes lost contact with it."""
         return self.lease_ms + self.grace_ms
 
 

@@ -1,8 +1,8 @@
 """Preserves ledger data that newer daemon versions add. During a rolling upgrade, all versions share one ledger.
 
-The fields of a ledger row never change. An older member would lose a new field, and then equal ledger versions would no longer
-mean equal content. New data goes into `later`, by name, or into a row of another kind (`Extra`). A version that does not know
-such data stores it and passes it on (docs/decisions/0018)."""
+The fields of a ledger row never change. An older daemon would drop a new field. Two ledgers with the same version could then
+have different content. New data goes into `later`, by name, or into a row of another kind (`Extra`). A version that does not
+know such data stores it and passes it on (docs/decisions/0018)."""
 
 from dataclasses import dataclass
 from enum import Enum

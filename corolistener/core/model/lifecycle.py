@@ -1,4 +1,4 @@
-"""The daemon's modes with their allowed transitions, and the phases of becoming master with their descriptions.
+"""Defines the daemon's modes and their allowed transitions, and the phases of becoming master.
 
 `scripts/draw-states` draws the tables in ARCHITECTURE.md from this module. core/invariants checks the modes of the core."""
 

@@ -1,8 +1,8 @@
-"""Needs: the things that a VM's definition needs from a node, besides capacity and shared storage.
+"""A VM's needs are the things that a node must provide for the VM, besides capacity and shared storage.
 
 A need is a text: a kind, a space and a name, for example `bridge vmbr0`. The node that has the VM reads the needs from the
-definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger, and reports those that it
-lacks (`Capacity.lacks`) before a VM needs them. An older node reports nothing: it is assumed to lack nothing."""
+definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger. Each node reports in advance
+which needs it cannot meet (`Capacity.lacks`). An older daemon sends no such report, and is assumed to meet all needs."""
 
 import json
 from collections.abc import Iterable
@@ -19,13 +19,13 @@ CPU_KEY = "cpu"
 """The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
 libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
 OWN = "its"
-"""The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
-copies this data to the destination."""
+"""Marks a need as data that exists only on the VM's current node, such as `its firmware variables`. A live migration copies
+this data to the destination."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
-"""Maximum number of needs of a VM, and maximum length of a need in characters. Further or longer needs are ignored, so a start
-of the VM may fail."""
+"""Maximum number of needs of a VM, and maximum length of a need in characters. Needs beyond these limits are ignored, so the VM
+may be placed on a node where it cannot start."""
 LACKS_MOST = 256
-"""Maximum number of needs that a node reports as lacking. If there are more, it reports only their kinds."""
+"""Maximum number of unmet needs that a node reports. If there are more, the node reports only their kinds."""
 
 
 def stored(needs: Iterable[str], cpu: str = "") -> Later:
@@ -35,7 +35,7 @@ def stored(needs: Iterable[str], cpu: str = "") -> Later:
 
 
 def updated(old: Later, reported: Later) -> Later:
-    """Return `Vm.later` after a report. Keys of later versions stay, because an older node cannot report them."""
+    """Return `Vm.later`, updated from a report. Keys that newer versions added are kept, because older nodes omit them."""
     if not reported or reported == old:
         return old
     unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY)}
@@ -52,12 +52,12 @@ def _read(later: Later, key: str = KEY) -> frozenset[str]:
 
 
 def free_name(name: VmName) -> str:
-    """Return the need "no other VM on the node has this name". Every VM has this need; the master checks it per node."""
+    """Return the requirement that no other VM on the node has this name. The master checks it for every VM and node."""
     return f"name {name}"
 
 
 def needs_of(vm: Vm) -> frozenset[str]:
-    """Return the needs of a VM. The set is empty if the VM's node reported no needs in a format that this version reads."""
+    """Return the needs of a VM; an empty set if its node reported no needs, or used a format that this version cannot read."""
     return _read(vm.later) if vm.later else frozenset()
 
 
@@ -79,8 +79,8 @@ def live_needs(vm: Vm) -> frozenset[str]:
 
 @lru_cache(maxsize=1 << 14)
 def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
-    """Return the `needs` that are not met by a node that reports `lacks`. Needs of kind OWN are always returned, because only
-    the VM's current node meets them."""
+    """Return the `needs` that a node does not meet. `lacks` is the node's report of unmet needs. Needs of kind OWN are always
+    returned, because only the VM's current node meets them."""
     return frozenset(each for each in needs if each in lacks or _kind(each) in lacks or _kind(each) == OWN)
 
 

@@ -1,8 +1,8 @@
-"""Quorum must be a majority of all existing votes, whatever votequorum counts at the moment.
+"""Checks that a quorum is a majority of all existing votes, regardless of the votes that votequorum currently expects.
 
-votequorum alone does not prevent two quorate parts of a cluster. They can exist if expected_votes is smaller than the sum of
-all votes, after the window of last_man_standing, after `corosync-quorumtool -e`, or if one side has read a smaller file. Rule:
-safety.md, "Rules that attacks on the running system added", 3."""
+votequorum alone does not prevent two quorate parts of a cluster. Two such parts can exist if expected_votes is lower than the
+sum of all votes, if last_man_standing or `corosync-quorumtool -e` has lowered it, or if one part has loaded a shorter nodelist.
+Rule: safety.md, "Rules that attacks on the running system added", 3."""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -39,8 +39,7 @@ class Whole:
         return 2 * self.of(nodes) > self.all
 
     def met(self, nodes: Collection[NodeId]) -> bool:
-        """Return whether every majority of nodes includes one of `nodes`. This is so if `nodes` have at least half of the
-        votes."""
+        """Return whether every majority of nodes includes one of `nodes`. Half of all votes is enough for that."""
         return 2 * self.of(nodes) >= self.all
 
     def of(self, nodes: Collection[NodeId]) -> int:
@@ -77,7 +76,7 @@ def wholes(
 
 
 def _additional(alone: list[Whole], found: list[Whole], device: int) -> list[Whole]:
-    """Return the lists in `alone` that the lists in `found` do not make redundant."""
+    """Return the node lists in `alone` that need their own majority check, because the checks of `found` do not cover them."""
     apart = [each for each in alone if not all(_meet(whole, each) for whole in found)]
     # In each additional list, the quorum device must have fewer votes than all nodes of the list together.
     return [Whole(each.votes, min(device, each.all - 1)) for each in apart]
@@ -118,8 +117,8 @@ class Quorum:
     """The inputs from which `wholes` was computed."""
 
     def holds(self, nodes: Iterable[NodeId]) -> bool:
-        """Return whether `nodes` have quorum, and a majority that rules out another quorate partition (see `most`). The quorum
-        device counts if it votes for this partition."""
+        """Return whether `nodes` have quorum and also a majority of all votes, which rules out a second quorate partition (see
+        `most`). The quorum device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
         return bool(self.needed) and self._of(nodes) + self.device >= self.needed and self.most(nodes, self.device)
 

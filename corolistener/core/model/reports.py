@@ -121,7 +121,7 @@ class Inventory:
         return {each.vm.uuid: each for each in self.instances if each.vm.uuid}
 
     def instance_of(self, vm: Vm) -> Report | None:
-        """Return the sender's instance of this VM, even if it has another name there, or None."""
+        """Return the sender's instance of this VM, or None. The instance may have a different name on the sender's node."""
         report = self.by_name.get(vm.name)
         if report is not None and vm.is_same(report.vm.uuid):
             return report

@@ -1,9 +1,8 @@
 """The ledger as one versioned value: the placements of VMs, the announcements of nodes, and proofs.
 
 All members of a primary view apply the same rows in the same order, so equal versions mean equal content. A version is
-(sequence of a quorate ring, term in that ring, index). A view that forms later has a higher version than any part of the
-cluster that continued without quorum. So the highest version in a quorum contains every committed change. Rules: safety.md,
-"The argument", 3 and 4."""
+(sequence of a quorate ring, term in that ring, index). A later quorate view has a higher version than any partition that has
+lost quorum. So the highest version in a quorum contains every committed change. Rules: safety.md, "The argument", 3 and 4."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -72,14 +71,14 @@ class Placed:
 
     @property
     def holders(self) -> tuple[NodeId, ...]:
-        """The nodes that may hold the VM's memory."""
+        """The nodes on which the VM's memory may be."""
         return (self.node,) if self.to == NO_NODE else (self.node, self.to)
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A node's announcement: its boot id and its timeouts. If the node is lost, the timeouts determine by when it has suspended
-    all its VMs or has been reset.
+    """A node's announcement: its boot id and its timeouts. If the node is lost, it has suspended all its VMs or has been reset
+    when these timeouts expire.
 
     - `watchdog_ms`: the timeout of the node's watchdog, as read back from the device; 0 if no watchdog is armed.
     - `weak`: why the watchdog may pause together with the node (a virtual machine, or a software watchdog), or ''.
@@ -310,7 +309,7 @@ class Ledger:
         return proof if proof is not None and (known is None or proof.boot == known.boot) else None
 
     def on(self, node: NodeId) -> tuple[Placed, ...]:
-        """Return the placements of all VMs that a node may hold in memory, sorted by name."""
+        """Return the placements of all VMs whose memory may be on this node, sorted by name."""
         return tuple(self.placements[name] for name in sorted(self.at.get(node, ())))
 
     def holders(self) -> tuple[NodeId, ...]:

@@ -8,7 +8,7 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True, order=True)
 class RingId:
-    """corosync's id of one ring: sequence number and representative. It is the only link between CPG and quorum events. `seq`
+    """corosync's id of one ring: sequence number and representative. Only this id relates CPG events to quorum events. `seq`
     never decreases from one primary view to the next, because any two quorate rings share a node."""
 
     seq: int

@@ -44,7 +44,7 @@ class Capacity:
 
     - `reserved_memory_percent`: the share of the memory that is reserved for the node itself.
     - `vm_limit`: the maximum number of VMs on the node; None if there is no limit.
-    - `lacks`: the needs of the ledger's VMs that the node does not meet (core/model/needs).
+    - `lacks`: the requirements of managed VMs that the node does not meet (core/model/needs).
     """
 
     node: NodeId

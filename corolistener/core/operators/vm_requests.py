@@ -68,7 +68,7 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
 
 
 def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> None:
-    """Handle a delivered request. The VM's node stops, resumes or edits the VM; the master queues all other requests."""
+    """Handle a delivered request. The VM's node executes stop, resume and edit requests. The master queues the others."""
     request = message.body
     if isinstance(request, StopRequest | PolicyRequest) or (isinstance(request, StartRequest) and _sleeps(s, request)):
         row = s.replica.ledger.placements.get(request.name)
@@ -213,7 +213,7 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
-    """Return the row that starts a lost node's VM on `node`, even if it was frozen or shut down. Raises Refusal."""
+    """Return the ledger row that starts a lost node's VM on `node`, even a frozen or shut down VM. May raise Refusal."""
     name, lost = anew.vm.name, presence.called(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
@@ -285,7 +285,7 @@ def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if request.leaving and peer is None:
-        return EMPTY  # the node has already left. If its daemon is only restarting, maintenance that is set now would never end
+        return EMPTY  # the node has left. Its daemon may only be restarting, and maintenance that starts now would never end
     if not request.on:
         if node not in s.replica.ledger.maintenance:
             raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")

@@ -18,7 +18,7 @@ from corolistener.ids import NodeId, VmName
 
 UNLIMITED = 1 << 62
 Check = tuple[Callable[[Any, Room], str | None], Any, Obstacle]
-"""A placement check: a constraint's `excludes` method, what the VMs require, and the obstacle to report if it fails."""
+"""One placement check: a constraint's `excludes` method, the VMs' requirement, and the obstacle to report on failure."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,8 +52,9 @@ class Constraint(ABC, Generic[W]):
 
     @abstractmethod
     def wants(self, vms: Sequence[Vm]) -> W:
-        """Return what the VMs require of a node, or a falsy value if every node fits. Equal results must exclude the same
-        nodes."""
+        """Return the VMs' requirement for a node, or a falsy value if every node fits.
+
+        Results are used as cache keys, so equal results must exclude the same nodes."""
 
     @abstractmethod
     def excludes(self, wants: W, room: Room) -> str | None:

@@ -1,4 +1,4 @@
-"""Finds policies that contradict each other: with them, VMs could never run, even with unlimited capacity.
+"""Finds contradictory VM policies, which would prevent VMs from running even with unlimited capacity.
 
 `plan` would show the contradiction only after a node was lost. So an operator's change of a policy is checked at once."""
 

@@ -1,4 +1,4 @@
-"""Which node can take a VM, and why the others cannot. The planner decides this; its input comes from the ledger and reports.
+"""Builds the planner's input from the ledger and the members' reports, and asks the planner which node can take a VM.
 
 Relocation, drains, moves, requests of operators and `corolistener plan` all call this module, so they give the same answer."""
 
@@ -58,8 +58,9 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
 
 
 def _leaves(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether `node` is drained or lost. The `together` groups of its VMs are then ignored, so that the other VMs of
-    these groups can be placed elsewhere."""
+    """Return whether `node` is drained or lost.
+
+    The VMs on such a node do not bind their `together` groups to the node, so the groups can be placed elsewhere."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
 
@@ -67,7 +68,7 @@ def _leaves(s: LedgerScope, node: NodeId) -> bool:
 def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
     """Choose nodes for these VMs, ignoring their current placements. Nodes in `without` are excluded.
 
-    If `live` is True, plan live migrations. A VM that cannot be migrated live is then also listed in `Plan.owed`.
+    If `live` is True, plan live migrations. `Plan.owed` then also lists the VMs that cannot be migrated live.
     """
     stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
     vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
@@ -102,8 +103,8 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None or report.state is not VmState.RUNNING:
         return row.vm
-    # Ignore CPU features that the VM's current node reports as missing. The VM runs there, so libvirt evidently cannot
-    # detect which nodes have these features.
+    # Ignore CPU features that the VM's current node reports as missing. The VM runs on that node, so the report is wrong:
+    # libvirt cannot detect these features reliably.
     home = s.group.peers[row.node].capacity
     return needs.migrating(row.vm, needs.live_needs(row.vm) - (home.lacks if home is not None else NONE))
 

@@ -1,4 +1,4 @@
-"""Why a VM cannot go to a node: the codes for programs, and the texts for the log, refused requests and the CLI."""
+"""The reasons why a VM cannot be placed on a node. Each has a code for programs and a text for people."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,10 +1,10 @@
-"""Plans on which nodes lost VMs are started again, and which of them start now. Pure functions.
+"""Pure functions that choose new nodes for the VMs of lost nodes, and decide which VMs start now.
 
 VMs with higher priority come first, then larger ones. Each VM gets the suitable node with the most free memory, as in the
 vendor's manager. Ties are decided by name and node id. VMs that must be together are one unit, with the highest priority and
-the total size of its VMs. The unit is placed as a whole or not at all: on the node of the group's running VMs, if there are
-any. A VM that fits on no node is listed in `Plan.owed` with the reasons, and is planned again with all other lost VMs when
-capacity changes. Running VMs are never moved to make room.
+the total size of its VMs. The unit is placed as a whole or not at all. If VMs of the group already run, the unit must go to
+their node. A VM that fits on no node is listed in `Plan.owed` with the reasons, and is planned again with all other lost VMs
+when capacity changes. Running VMs are never moved to make room.
 
 `plan` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain is planned
 like the loss of one node. To show that the cluster survives N failures, make a plan for every set of N nodes."""
@@ -140,7 +140,7 @@ def _turn(each: Placement) -> tuple[int, int, int, VmName]:
 
 
 def parts(vms: dict[VmName, Vm]) -> list[list[Vm]]:
-    """Return the groups of VMs that must be together, directly or through other VMs."""
+    """Split the VMs into sets that must share a node. Affinity groups that have a VM in common form one set."""
     members = defaultdict(list)
     for vm in vms.values():
         for group in vm.together:

@@ -7,8 +7,8 @@ The contract of the engine, on which every effect may rely:
 - Every action with a `ticket` ends in exactly one Finished.
 - A crash may interrupt an action list at any point. So each action is idempotent.
 - Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety.md, rule 9).
-- If an action has `until` (ring, not_after), it is checked again immediately before the call. A superseded action is dropped
-  and ends as Outcome(SUPERSEDED)."""
+- The permit `until` (ring, not_after) is checked again immediately before the call. A superseded action is dropped and ends as
+  Outcome(SUPERSEDED)."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -100,8 +100,8 @@ class ReleaseLock:
 class TakeDatabase:
     """Make this node's PostgreSQL server the primary, and run the `moved` hook, if they are configured. Lane `service`.
 
-    `former`: the node that served before; None if no other node is known to have served since this node did. `replicas`: the
-    addresses of other members with a replica, which may have received more data. `stale`: this node has `replication: off`.
+    `former`: the node that last ran the service; None if that was this node, or if it is unknown. `replicas`: the addresses of
+    other members with a replica, which may have received more data. `stale`: this node has `replication: off`.
     """
 
     ticket: Ticket
@@ -245,7 +245,7 @@ class StopVm:
 
 @dataclass(frozen=True, slots=True)
 class MarkVm:
-    """Label an instance with its generation and with who suspended it: Pause.USER, Pause.NODE or ''. Lane `vm:NAME`."""
+    """Label an instance with its generation and the origin of its pause (Pause.USER, Pause.NODE or ''). Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName

@@ -142,13 +142,13 @@ class Finished:
 
 @dataclass(frozen=True, slots=True)
 class HoldingsFound:
-    """The duties still held from an earlier daemon process of the same boot. Sent once, before all other events."""
+    """The master resources that an earlier daemon process of this boot left in place. Sent once, before all other events."""
 
     address: bool = False
     locks: tuple[Lock, ...] = ()
     service: bool = False
     started: bool = False
-    """True if a daemon has started the service, and no stop has finished since. `service` is what the hook reports."""
+    """True if a daemon started the service and has not finished stopping it. In contrast, `service` is the hook's report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ class DeviceCame:
 
 @dataclass(frozen=True, slots=True)
 class AddressAppeared:
-    """Another program has added the cloud IP to a local device on which the daemon does not hold it."""
+    """Another program has added the cloud IP to a local device. The daemon did not put the address there."""
 
     device: str
     prefix: int
@@ -238,7 +238,7 @@ class ObservedInstance:
     - `generation`: the generation in the instance's label; 0 if there is no label.
     - `unmanaged`: why settings or metadata forbid adopting the instance, or ''. Affects only adoption (safety.md, rule 1).
     - `let_go`: True if the user has excluded the instance in its own metadata.
-    - `pause`: why the instance is suspended. USER and NODE come from the label (`MarkVm`); USER may remain after a resume.
+    - `pause`: the cause of the pause. `Pause.USER` and `Pause.NODE` come from the label (`MarkVm`), which may be stale.
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
     """

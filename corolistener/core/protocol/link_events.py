@@ -7,8 +7,7 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True)
 class Linked:
-    """Lists the nodes in their startup grace period that have a connected knet link (sorted), which shows
-    that corosync runs."""
+    """The nodes (sorted) that are in their startup grace period and have a connected knet link, so their corosync runs."""
 
     nodes: tuple[NodeId, ...]
 

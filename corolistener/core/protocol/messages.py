@@ -39,7 +39,7 @@ class Hello:
       ended.
     - `pending`: the nodes whose daemon is restarting.
     - `master`, `view`: the master that the sender follows, and the nodes of the sender's current view.
-    - `first`: the master, if it has not changed since the cluster started; else 0.
+    - `first`: the first master since the cluster started; 0 if another node has become master since.
     - `starting`: True if the sender has not yet seen a master that could act.
     - `unable`: why the sender cannot take the duties of a master.
     - `protocol`: the highest protocol level that the sender supports (core/model/levels).
@@ -50,7 +50,8 @@ class Hello:
     - `weak`: why the sender's watchdog may pause together with the node.
     - `stop_ms`: how long a service that cannot be killed may still run after the lease ends; 0 if `grace_ms` is enough.
     - `capacity`: the capacity that the sender offers to VMs; None if no VMs may be placed on the sender.
-    - `met`: the nodes seen since the cluster started, by the sender or by members that informed it (core/fencing/start_grace).
+    - `met`: the nodes that any member has seen since the cluster started, as far as the sender knows
+      (core/fencing/start_grace).
     - `ledger`: the sender's newest ledger version.
     - `doubted`: True if the sender's ledger does not count as a witness of committed changes.
     - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
@@ -158,7 +159,7 @@ class Absent:
 
 @dataclass(frozen=True, slots=True)
 class Farewell:
-    """The sender leaves and has released everything, so no node needs to wait for it. No VM runs on it or migrates to it."""
+    """The sender leaves and has released everything, so the other nodes need not wait. It has no running or incoming VMs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,7 +238,7 @@ class Granted:
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """The text that a hypervisor starts a VM from. `definition`: its SHA-256."""
+    """A VM's definition, which a hypervisor needs to start the VM. `definition`: the SHA-256 of the text."""
 
     name: VmName
     definition: str
@@ -319,7 +320,7 @@ class Unstored:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The corosync.conf `config` is now in force. If `watched` is True, it is rolled back if a node is lost soon."""
+    """The corosync.conf `config` is now in force. `watched`: True if the change is on probation, so it may be rolled back."""
 
     config: ConfigId
     base: ConfigId

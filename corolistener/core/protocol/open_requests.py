@@ -1,4 +1,4 @@
-"""How a node forwards an operator's request to the master: every request gets exactly one final answer, in bounded time."""
+"""Forwards operator requests to the master. Every request gets exactly one final answer within a time limit."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -40,7 +40,7 @@ class OpenRequests:
             out.do(Answer(number, True, code, fields))
 
     def abandon(self, code: str, why: str, out: Out) -> None:
-        """Close all open requests with `code`, because the master will not answer them. Each may still take effect."""
+        """Close all open requests with `code`, because the master will not answer them. The requests may still take effect."""
         for number in list(self.until):
             self._unknown(number, code, why, out)
 

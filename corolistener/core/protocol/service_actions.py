@@ -22,8 +22,8 @@ class FollowDatabase:
 
 @dataclass(frozen=True, slots=True)
 class RelocateVms:
-    """Run the hook `relocate` for these VMs of nodes that are proven off. `nodes`: the members that may get VMs. The action is
-    not limited by the lease, because the hook can only send requests."""
+    """Run the hook `relocate` for these VMs, whose nodes are proven to be off. `nodes`: the members that may get VMs. The
+    action is not limited by the lease, because the hook can only send requests."""
 
     ticket: Ticket
     vms: tuple[Placed, ...]

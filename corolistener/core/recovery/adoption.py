@@ -106,10 +106,10 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
 
 
 def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
-    """Return whether the report shows that the VM's user wants the VM to run.
+    """Return whether the report shows that the user wants the VM to run.
 
-    That is true if the VM is running. It is also true if the node suspended the VM for lack of a lease, and no other member has
-    an instance. While an instance on another member cannot be ruled out, the report is read again in each pass.
+    That is true if the VM is running. It is also true if the node suspended the VM only because the node had no lease, and no
+    other member has an instance. If another member might have an instance, the report is checked again in each pass.
     """
     if report.pause != Pause.NODE.value or report.state is not VmState.SUSPENDED or report.generation:
         return report.state is VmState.RUNNING
@@ -127,7 +127,7 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
     s, other = draft.s, draft.named(report.vm.name)
     if row is None and other is not None and not member_reports.vacant(s, other):
         if other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
-            return  # the node reports again when the ledger has recorded the old VM's stop, which frees the name
+            return  # the node will report again after the ledger has recorded the old VM's stop and freed the name
         why = f"has the name of another VM, {report.vm.uuid}, which runs on node {node}"
         _freezes(draft, other, other if other.frozen else replace(other, frozen=why))
         return
@@ -193,7 +193,7 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
 
 
 def _thaw(draft: Draft) -> None:
-    """Unfreeze each VM that no longer has a duplicate instance or a name conflict."""
+    """Unfreeze each VM whose conflict is resolved: it no longer runs twice, and no other VM has its name."""
     s = draft.s
     rows = s.replica.ledger.placements
     peers = [s.group.peers[node].inventory for node in s.group.present]
@@ -208,7 +208,7 @@ def _thaw(draft: Draft) -> None:
 
 
 def _thaw_if_single(draft: Draft, row: Placed) -> None:
-    """Unfreeze a VM that has at most one instance. If that instance is rogue, `_follow` decides."""
+    """Unfreeze a VM that has at most one instance. If a user started that instance on the wrong node, `_follow` decides."""
     s = draft.s
     found = [(node, s.group.peers[node].inventory.instance_of(row.vm)) for node in s.group.present]
     instances = [(node, report) for node, report in found if report is not None]
@@ -219,7 +219,7 @@ def _thaw_if_single(draft: Draft, row: Placed) -> None:
 
 
 def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
-    """Place the VM, in a new generation, on the node where its user started it. Otherwise the VM would run nowhere.
+    """Move the VM's placement to the node where a user started the VM, and raise its generation. Otherwise it runs nowhere.
 
     The VM must fit on that node, and must have no instance elsewhere. If the VM is moving, an instance can still arrive on a
     node that has reported no instance. So the master first asks for new reports, as it does at the end of any move.
@@ -241,7 +241,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
-    vm = needs.migrating(row.vm)  # the user chose this node and its local data, so check only the needs of a migration
+    vm = needs.migrating(row.vm)  # the user chose this node and accepts its local data, so ignore the need for such data
     return row.on and free and not inputs.fits(s, vm, node, there=True)
 
 

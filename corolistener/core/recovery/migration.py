@@ -1,8 +1,8 @@
 """Moves VMs away from nodes that are present: by request, to drain a node, or because the node cannot keep a VM running.
 
 A move is stored in the VM's ledger row (`to`). During the move, neither node starts or resumes the VM on its own. The master
-ends the move only on the basis of both nodes' reports, or of a proof. So a move survives a change of master, a daemon restart,
-and a migration that fails half-way on either side. Rules: safety.md, "Moves".
+ends the move only when it has reports from both nodes, or a proof. So a move survives a change of master, a daemon restart, and
+a migration that fails half-way on either side. Rules: safety.md, "Moves".
 """
 
 from dataclasses import replace
@@ -22,7 +22,7 @@ take longer."""
 AGAIN_MS = 60_000
 """Retry interval for a VM that could not be moved, or that no node can keep running."""
 PASSING = (Pause.BUSY.value, Pause.STARTING.value)
-"""The temporary causes of a pause. A move during such a pause would lose the VM's memory."""
+"""The causes of a temporary pause. Moving a VM during such a pause would discard the VM's memory."""
 IN_TRANSIT_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
 
@@ -50,7 +50,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return replace(row, asked=False)
     if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
         return None
-    # A migration in flight may still complete on the target node, whatever is proven about that node's daemon.
+    # A migration in flight may still complete on the target node, even if a proof says that the node runs nothing.
     if not here.stuck and (row.live or row.to not in lost):
         return None
     if (again := asked(s, row, lost, now)) is not row:
@@ -74,7 +74,8 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
 def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Confirm that the target node of a move has no instance of the VM.
 
-    Return `row` itself if that is confirmed, a changed row if that row must first be written to the ledger, or None to wait.
+    Return `row` unchanged if that is confirmed. Return a changed row if the nodes must first be asked for new reports. Return
+    None to wait.
 
     An earlier report of the target is not enough. The hypervisors transfer the instance without the daemons, so the target's
     daemon may have reported no instance and then stalled while the instance arrived. The changed row makes both nodes report
@@ -139,7 +140,7 @@ def _shut_down(s: RecoveryScope, row: Placed) -> bool:
 
 
 def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
-    """Return the row that moves a VM to node `to`. A VM that does not run now is not migrated, but started there."""
+    """Return the row that moves a VM to node `to`. A VM that is not running is started on `to` instead of migrated."""
     instance = member_reports.report_of(s, row.vm.name, row.node)
     live = live and instance is not None and instance.state is VmState.RUNNING
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
@@ -225,8 +226,9 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
 
 def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
-    """Return a new placement for a VM that keeps failing on its node. If all nodes have failed, its current
-    node retries later."""
+    """Return a new placement for a VM that keeps failing on its node.
+
+    If the VM has failed on all nodes, it stays on its current node, which retries later."""
     rows = s.replica.ledger.placements
     for node in s.group.present:
         for trouble in s.group.peers[node].inventory.troubles:
@@ -243,7 +245,7 @@ def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 
 
 def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
-    """Return a ledger row that relocates a VM that is stuck in a pause; None if no untried node can take the VM."""
+    """Return a ledger row that relocates a VM that cannot be resumed; None if the VM fits on no node that is still untried."""
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
     if planned.placements:

@@ -1,4 +1,4 @@
-"""The master's decisions about VMs: proofs about lost nodes, new nodes for their VMs, adoption, freezing, shutdown, panic.
+"""The master's decisions about VMs: recording proofs, relocation, adoption, freezing, shutdown and panic.
 
 Pending relocations need not be handed over between masters. Each master derives them from the ledger: they are the placements
 on lost nodes. So no relocation is lost when a master dies.
@@ -22,7 +22,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows]) -> None:
-    """Propose the next change of the ledger, if this node is master. `asked` returns the next change that an operator wants."""
+    """Propose the next change of the ledger, if this node is master. `asked` returns the next operator-requested change."""
     if not replication.may_propose(s):
         return
     rows = _alarm(s) or asked() or (_changes(s, now) if s.replica.ledger.panic is None else EMPTY)
@@ -32,7 +32,7 @@ def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows]) -> None:
 
 
 def _dismissed(s: RecoveryScope) -> Rows:
-    """Return the change that removes a lost node from the ledger if the node is not in the nodelist and has no VMs.
+    """Return the change that removes a lost node from the ledger. The node must have no VMs and must not be in the nodelist.
 
     The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
     This ensures that every majority before the removal overlaps with every majority after the removal.

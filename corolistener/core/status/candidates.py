@@ -25,7 +25,7 @@ class Destination:
 
 
 def candidates_of(s: StatusScope, name: VmName) -> tuple[Destination, ...]:
-    """Return the other nodes that could get this VM if it had to leave its node now, by id. Empty for an unknown VM."""
+    """Evaluate each other node as a destination for this VM. Return the results sorted by node id; () for an unknown VM."""
     row = s.replica.ledger.placements.get(name)
     if row is None:
         return ()

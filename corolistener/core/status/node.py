@@ -126,8 +126,8 @@ class Status:
     rolled_back: RolledBack | None = None
     """The last rollback of corosync.conf; None if there was no rollback in the last 24 hours."""
     missing_links: tuple[tuple[NodeId, NodeId, NodeId], ...] = ()
-    """Triples of two nodes that cannot reach each other and a third node that reaches both. The links are surveyed only while
-    this node has no lease."""
+    """The missing links, as triples (a, b, c): nodes a and b cannot reach each other, but both reach node c. The links are
+    surveyed only while this node has no lease."""
     corosync_stopped: bool = False
     """True if this node has stopped its corosync, because no ring that includes this node would be stable."""
     level: int | None = None

@@ -11,7 +11,7 @@ class Outlook(NamedTuple):
 
     connected: bool = False
     settled: bool = False
-    """True if it has been decided whether this node is quarantined (`disallowed`) in `ring`."""
+    """True if it is known whether this node is quarantined (`disallowed`) in `ring`."""
     ring: int = 0
     quorate: bool = False
     members: tuple[int, ...] = ()

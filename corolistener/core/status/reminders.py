@@ -1,4 +1,4 @@
-"""The master logs every minute which VMs should run and do not run, and why (safety.md, rule 12)."""
+"""Once a minute, the master logs the VMs that should be running but are not, with the reasons (safety.md, rule 12)."""
 
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.status import vms
@@ -14,7 +14,7 @@ TOLD = ("frozen", "given-up", "manager", "no-room", "unkept", "unplaced")
 
 
 def remind(s: StatusScope, now: Instant) -> None:
-    """Log one line per reason: first one minute after this node became master, then every minute."""
+    """Log one line per reason every minute. The first lines are logged one minute after this node became master."""
     if not s.role.acting or not s.replica.open:
         s.remind_at = None
         return

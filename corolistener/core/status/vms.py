@@ -50,8 +50,8 @@ class VmStatus:
     - `others`: the node and UUID of each different VM that has the same name.
     - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
     - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
-    - `lacks`: the other members that could not start the VM, each with a need of the VM that it lacks (core/model/needs).
-    - `bound`: the first need in `lacks`, if `lacks` includes all other members.
+    - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
+    - `bound`: the first unmet requirement in `lacks`, if no other member could start the VM.
     """
 
     placed: Placed
@@ -159,10 +159,10 @@ def _survey(s: StatusScope) -> tuple[Counter[str], dict[str, list[VmName]]]:
 
 
 def _unplaced(s: StatusScope) -> list[VmName]:
-    """Return the VMs that stay suspended because a user started them on a node that had no lease.
+    """Return the VMs that a user started on a node without a lease, and that are still suspended for that reason.
 
-    The node suspended such a VM, and resumes it only if the ledger marks it as running. But the master has not adopted the
-    suspended VM, or still records it as shut down.
+    The node resumes such a VM only if the ledger marks the VM as running. These VMs are either not in the ledger yet, or are
+    still marked as shut down.
     """
     found = set[VmName]()
     for node in sorted(s.group.present):
@@ -195,7 +195,7 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
 
 
 def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
-    """Return the other members that lack something that the VM needs, and the first such need of each."""
+    """Return the other members that do not meet the VM's requirements, each with its first unmet requirement."""
     needs = needs_of(row.vm)
     if not needs:
         return ()
@@ -204,7 +204,7 @@ def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...
 
 
 def _bound(row: Placed, members: MemberReports, lacks: tuple[tuple[NodeId, str], ...]) -> str:
-    """If every other member lacks a need of the VM, return the first such need; else return ''."""
+    """Return the first unmet requirement if no other member meets all of the VM's requirements; else return ''."""
     return lacks[0][1] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
 
 
@@ -304,7 +304,7 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
 
 
 def _local(row: Placed, members: MemberReports) -> tuple[str, ...]:
-    """Return the VM's storages that fewer than two members reach; empty if there is only one member."""
+    """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages
     return tuple(sorted(each for each in row.vm.storages if members.storages[each] < 2)) if alone else ()
 
@@ -363,6 +363,6 @@ def unmanaged_of(s: StatusScope) -> list[tuple[NodeId, Report]]:
 
 
 def undecided(s: StatusScope, nodes: Iterable[NodeId]) -> tuple[Placed, ...]:
-    """Return the VMs on these nodes that no plan includes, because they are frozen."""
+    """Return the frozen VMs on these nodes. Plans do not include frozen VMs."""
     rows = s.replica.ledger.placements
     return tuple(rows[name] for name in sorted(s.replica.ledger.frozen) if rows[name].node in set(nodes))

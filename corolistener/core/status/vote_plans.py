@@ -29,7 +29,8 @@ def check_changeable(roster: Roster) -> None:
 def for_expected(roster: Roster, expected: int) -> Votes:
     """Return the votes that each node must have so that the cluster expects `expected` votes.
 
-    Dead nodes lose votes, the highest id first. Nodes without a vote get one back, members first.
+    To lower the total, votes are taken from dead nodes, highest id first. To raise it, nodes without a vote get one vote,
+    members first.
     """
     votes = roster.votes
     total = roster.device + sum(max(1, each) for each in votes.values())
@@ -72,8 +73,8 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
 def _check_gapless(roster: Roster, *lists: Votes) -> None:
     """Refuse a step during which quorum could be lost.
 
-    During a step, the nodes announce their new votes and expected votes in any order. So the worst case is checked: the lower
-    of the old and new vote counts must reach the higher of the old and new quorums.
+    During a step, the nodes announce their new votes and expected votes in any order. So the worst case is checked: the
+    members' lowest vote count must reach the highest quorum threshold.
 
     The members must also be a majority without the quorum device, because the device cannot store the ledger.
     """
@@ -88,7 +89,7 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
 
 
 def for_removal(roster: Roster) -> Votes:
-    """Return the change of votes after which the other nodes no longer expect this node's vote.
+    """Return the vote change that sets this node's votes to 0, so that the other nodes no longer expect its vote.
 
     With `two_node` or a quorum device, every node must keep one vote, so the change is empty.
     """

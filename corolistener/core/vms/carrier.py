@@ -33,6 +33,6 @@ class Leaving:
 
     emptying: Instant | None = None
     staying: Instant | None = None
-    """The time at which this node became ready to leave but had to stay, because other leaving nodes need its votes."""
+    """The time since which this node has been ready to leave, but has stayed because other leaving nodes need its votes."""
     ask_at: Instant = Instant(0)
-    """The earliest time at which this leaving node requests maintenance for itself again."""
+    """The earliest time at which this leaving node repeats its request to enter maintenance."""

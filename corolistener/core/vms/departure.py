@@ -16,7 +16,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
 
 STAY_MS = SHUT_DOWN_MS + 30_000
-"""How long a leaving node without VMs stays while other leaving nodes shut their VMs down (ms)."""
+"""The maximum time (ms) that a node delays its leave so that other leaving nodes can shut down their VMs."""
 
 
 def asked(s: VmsScope, now: Instant) -> None:
@@ -44,7 +44,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
 
 
 def must_empty(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has or expects VMs, and may still move them off or shut them down before it leaves."""
+    """Return True if this node has VMs or incoming VMs, and may still move them or shut them down before it leaves."""
     # Foreign and rogue instances are neither moved nor shut down.
     ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
     moving = member_reports.incoming(s, s.me) or _handing_over(s, now)
@@ -83,10 +83,10 @@ def told_at_rest(s: VmsScope) -> bool:
 
 
 def needed(s: VmsScope, now: Instant) -> bool:
-    """Return True if other leaving nodes still have VMs and the nodes that are not leaving have no quorum.
+    """Return True if this node must delay its leave, because other leaving nodes still have VMs and need its vote for quorum.
 
-    Without quorum, those nodes would suspend their guests in the middle of the guests' shutdown. This node does not count on
-    the vote of another leaving node, which may have decided to go at the same moment. It stays for at most `STAY_MS`, which is
+    Without quorum, those nodes would suspend their guests while the guests are shutting down. This node does not count on the
+    vote of another leaving node, which may have decided to go at the same moment. It stays for at most `STAY_MS`, which is
     enough for the other nodes to shut down their VMs.
     """
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:

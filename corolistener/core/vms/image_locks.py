@@ -1,4 +1,4 @@
-"""A leaving node destroys suspended instances that hold image locks which other nodes need (safety.md, rule 8)."""
+"""A leaving node destroys its suspended instances if other nodes need their disk image locks (safety.md, rule 8)."""
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
@@ -8,9 +8,9 @@ from corolistener.ids import VmName
 
 
 def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
-    """Return True if this leaving node must destroy the instance now, so that other nodes can lock the image and start the VM.
+    """Return True if this leaving node must destroy the instance to release its image lock, so another node can start the VM.
 
-    Other nodes start a VM only if its placement is committed, so the instance is kept until that commit.
+    The result is False while the VM's placement is uncommitted, because no other node starts the VM before the commit.
     """
     return _would_lock(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
 
@@ -21,7 +21,7 @@ def leaves_locks(s: VmsScope) -> bool:
 
 
 def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
-    """Return True if the instance holds an image lock that other nodes may need to start the VM after this node's `Farewell`.
+    """Return True if the instance holds an image lock that would stop other nodes from starting the VM after this node leaves.
 
     The answer is based on this node's replica of the ledger, including uncommitted changes. Destroying such an instance loses
     nothing, because its memory is outdated as soon as another node starts the VM.

@@ -65,14 +65,14 @@ class Instance:
     - `crashes`: the number of crashes since `crashed_at`.
     - `crash_unreported`, `pause_unreported`: True if the last crash, or the last pause, is not logged yet.
     - `why`: why the last operation failed.
-    - `exhausted`: the generation in which this node promises not to retry, so that the master may place the VM elsewhere.
+    - `exhausted`: the generation in which this node has stopped retrying. The master may then place the VM elsewhere.
 
     Pauses:
     - `pause`: why the instance is suspended.
     - `labelled`: True if the instance has the label "paused by its user".
     - `ours`: True if this node requested the suspension.
     - `woken`: True if an operator asked to resume the VM that its user had paused.
-    - `unseen`: True from a resume by this node until the hypervisor's next report, which may predate the resume.
+    - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
     - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
     - `again_at`: the earliest time for the next resume or start.
     - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
@@ -159,15 +159,14 @@ class Instance:
         return self.state is not None or self.doubt or self.risky or self.ended_at is not None
 
     def ends_by_us(self, now: Instant) -> bool:
-        """Return True if this node requested a shutdown or destroy that would explain the instance stopping at `now`."""
+        """Return True if this node has requested a shutdown or a destroy, so the instance is expected to stop at `now`."""
         return (
             self.asked_at is not None or now < self.former or (self.ticket is not None and self.operation is Operation.DESTROY)
         )
 
     @property
     def ran(self) -> bool:
-        """True if an unexpected stop counts as a crash: the instance is running, or this node has just started
-        or resumed it."""
+        """True if the instance is running, or this node has just started or resumed it. An unexpected stop is then a crash."""
         return self.state is VmState.RUNNING or (
             self.state is not None and self.operation in (Operation.START, Operation.RESUME)
         )
@@ -191,14 +190,14 @@ class Instance:
 
     @property
     def failing(self) -> bool:
-        """Return True if this node cannot keep the VM running: it retries, or has given the VM up."""
+        """Return True if this node cannot keep the VM running: the node is retrying, or has stopped retrying."""
         return bool(self.exhausted or self.crashes or self.pauses) or (
             bool(self.failures) and self.operation in (Operation.START, Operation.RESUME)
         )
 
     @property
     def idle(self) -> bool:
-        """Return True if this record contains nothing that is still needed."""
+        """Return True if this record can be deleted: it tracks no instance, operation, stop or failure."""
         return (
             self.state is None
             and not self.doubt
@@ -236,7 +235,7 @@ class Instance:
                 self.failures, self.retry_at, self.doubt = 0, now, False
                 self._done()
                 if self.operation is Operation.MARK:
-                    self.marks += 1  # reset when the hypervisor reports the label
+                    self.marks += 1  # the counter is reset when the hypervisor reports the label
                     self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))
             case _ if self.operation is Operation.MIGRATE:
                 # Later hypervisor reports will show where the VM is. After a timeout, the migration may still be running.
@@ -290,7 +289,7 @@ class Instance:
         self.gone()
 
     def explain(self, now: Instant, timing: Timing) -> bool:
-        """Stop waiting to learn why the instance stopped once `CAUSE_MS` has passed. Assume a crash if the VM was running.
+        """Assume a cause for the instance's stop if none was reported within `CAUSE_MS`: a crash, if the VM was running.
 
         Return True if the wait timed out in this call.
         """
@@ -303,7 +302,7 @@ class Instance:
         return True
 
     def crashed(self, now: Instant, timing: Timing) -> None:
-        """Count a crash. The first restart is immediate, later ones have a back-off."""
+        """Count a crash. The first restart is immediate; later restarts have a back-off."""
         if not self.crashes or now >= self.crashed_at + CRASHES_MS:
             self.crashes, self.crashed_at = 0, now
         self.crashes += 1
@@ -373,7 +372,7 @@ class Instance:
             case VmState.SUSPENDED:
                 return self._unpaused()
             case VmState.RUNNING if self.doubt:
-                return Operation.RESUME  # has no effect on a running instance, and confirms that it runs
+                return Operation.RESUME  # harmless for a running instance; success confirms that the instance runs
             case VmState.RUNNING if self.generation != generation or self.labelled:
                 return Operation.MARK
             case _:

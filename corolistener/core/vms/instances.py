@@ -30,7 +30,7 @@ class Instances:
     met: bool = False
     """The hypervisor has listed the instances at least once."""
     young_until: Instant = Instant(0)
-    """Until this time, no pause is attributed to a user, because the previous daemon process may have requested the pause."""
+    """Until this time, pauses are not attributed to users, because the previous daemon process may have requested them."""
     held: bool = False
     taken_in: bool = False
     """True if this process was admitted to a view whose ledger is committed."""
@@ -43,7 +43,7 @@ class Instances:
     undefined: set[VmName] = field(default_factory=set)
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
-    """The UUID of each VM that a user stopped and replaced by a VM of the same name, until the ledger has recorded the stop."""
+    """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
     told: Inventory | None = None
     turn: int = 0
     """A counter that increases whenever an instance changes."""
@@ -161,9 +161,9 @@ class Instances:
             self.turn += 1
 
     def _replace(self, instance: Instance, vm: Vm, now: Instant) -> None:
-        """Give the record to a different VM of the same name, and remember a user's stop of the old VM (safety.md, rule 14).
+        """Reuse the record for a new VM of the same name. Remember whether a user stopped the old VM (safety.md, rule 14).
 
-        A stop without a reported cause counts as the user's, because only a user can have freed the name.
+        A stop with an unknown cause is attributed to the user, because only a user can have freed the name.
         """
         instance.vanished(instance.foreign or instance.ends_by_us(now), now)
         if instance.ended or instance.ended_at is not None or instance.assumed:
@@ -178,7 +178,7 @@ class Instances:
         - If the instance is already recorded as gone, the report does not count as a second stop. It is a late report about the
           earlier instance, even if a start with an uncertain outcome has been attempted since.
         - Each stop has exactly one cause, and the VM is not restarted while this node waits for that cause.
-        - If an assumed crash turns out, before the next start, to be a shutdown by the user, the crash is no longer counted.
+        - A late report can show that an assumed crash was a user's shutdown. Before the next start, that cancels the crash.
         """
         instance = self.vms.get(name)
         self.turn += 1
@@ -220,7 +220,7 @@ class Instances:
 
 
 def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:
-    """Record a stop that this node did not request as a crash or as a shutdown by the user. `Instances.gone` has the rules."""
+    """Classify a stop that this node did not request: either a crash or a shutdown by the user. See `Instances.gone`."""
     leaves = instance.ticket is not None and instance.operation is Operation.MIGRATE
     waited = instance.ended_at is not None
     ran = instance.ran or (waited and instance.ended_running)

@@ -39,7 +39,7 @@ def inventory(
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
-    """Return the instances that the inventory lists, and True if no instance is omitted because of `all_named`."""
+    """Return the instances for the inventory, and a flag that is False if `all_named` caused an instance to be omitted."""
     there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
     told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
     said = [instance for instance in told if all_named or instance.generation or instance.rogue or instance.vm.name in rows]
@@ -81,8 +81,8 @@ def _report(instance: Instance, unkept: str) -> Report:
 def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:
     """Compare the VMs that are defined here but have no instance with the ledger, and return two lists.
 
-    The first list names those VMs that are in the ledger. The second list has the name and UUID of each such VM whose name
-    belongs to a different VM in the ledger.
+    The first list has the names of the VMs that are in the ledger. The second list has the name conflicts: the name and UUID of
+    each VM that has the same name as a different VM in the ledger.
     """
     dormant, blocked = set[VmName](), list[tuple[VmName, str]]()
     for name, uuid in instances.defined.items():

@@ -1,4 +1,4 @@
-"""The cause of a pause: this node, the VM's user, a job of the hypervisor, or a failure of the VM (safety.md, rule 11).
+"""Determines the cause of a pause: this node, the VM's user, a hypervisor job, or a VM failure (safety.md, rule 11).
 
 If the cause is uncertain, the node assumes that it suspended the VM itself, and resumes the VM once it has a lease. At worst, a
 user must then pause the VM again. That is better than a VM that stays suspended forever after an outage.
@@ -18,7 +18,7 @@ TROUBLES = {
 }
 """Pauses that count as failures. OTHER counts only if this node has just resumed the VM."""
 HOLD_MS = 60_000
-"""How long a VM must run after a pause until it is considered recovered (ms)."""
+"""How long (ms) a VM must run after a pause before it counts as recovered."""
 YOUNG_MS = 5000
 """For this time (ms) after the first VM list, a new daemon attributes no pause to a user, because the previous daemon process
 may have requested the pause."""
@@ -80,7 +80,7 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
 
 
 def label(instance: Instance) -> Pause:
-    """Return the cause to write into the instance's label: NODE, USER, or OTHER for no cause."""
+    """Return the pause cause for the instance's label: `Pause.NODE`, `Pause.USER`, or `Pause.OTHER` if there is no cause."""
     if instance.notes:
         return Pause.NODE
     return Pause.USER if instance.pause is Pause.USER else Pause.OTHER

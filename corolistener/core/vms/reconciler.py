@@ -1,8 +1,9 @@
 """Reconciliation of the VM instances on this node with the ledger: which VMs run here, and which must not.
 
-An instance keeps running while this node has a lease. It is started or resumed only by a committed placement in an open ledger.
-Without a lease all instances are suspended until this node is admitted to a primary view whose ledger is committed. They are
-destroyed earlier if other nodes may start their VMs (`abandoned`). Rules: safety.md, "The argument", points 1 to 6."""
+An instance keeps running while this node has a lease. An instance is started or resumed only if the ledger is open and the
+placement is committed. Without a lease all instances are suspended until this node is admitted to a primary view whose ledger
+is committed. They are destroyed earlier if other nodes may start their VMs (`abandoned`). Rules: safety.md, "The argument",
+points 1 to 6."""
 
 from dataclasses import dataclass, replace
 
@@ -192,7 +193,7 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
 
 
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions) -> Target:
-    """Return the target that follows from the placement. First record whether the instance is rogue or is given up."""
+    """Return the instance's desired state according to its placement. First update its rogue flag and its failure state."""
     held, other = s.instances.held, _other(s, row)
     sure = (
         given.may_run
@@ -217,7 +218,7 @@ def _by_departure(
 
 
 def abandoned(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has had no lease for long enough that other nodes may start its VMs (proof by timeout).
+    """Return True if this node has been without a lease for long enough that other nodes may start its VMs.
 
     The suspended instances then count as outdated. They also hold image locks that the other nodes need (decisions/0010).
     """
@@ -357,7 +358,7 @@ def say(s: VmsScope, now: Instant) -> None:
 
 
 def _overtaken(s: VmsScope, told: Inventory) -> bool:
-    """Return True if the master needs a new inventory, because the placement of a VM here changed after `told` was sent."""
+    """Return True if the master needs a new inventory, because a local VM's placement changed after `told` was sent."""
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
         return False

@@ -16,7 +16,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 def judge(s: VmsScope, sure: bool) -> None:
-    """Determine which instances are foreign, and which hold their VM's latest memory state.
+    """Determine which instances are foreign, and which instances have up-to-date memory.
 
     `sure` is True if this node has a lease and an open ledger.
 
@@ -31,7 +31,7 @@ def judge(s: VmsScope, sure: bool) -> None:
 
 
 def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
-    """Forget a replaced VM when the ledger no longer wants it to run here, or when `instance` is its record again."""
+    """Stop tracking a replaced VM if the ledger no longer requires it to run here, or if `instance` describes that VM again."""
     row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
     if row is not None and row.on and s.me in row.holders and row.vm.is_same(uuid):
         if not instance.vm.is_same(uuid):
@@ -44,8 +44,8 @@ def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
 def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     """Determine whether the instance is foreign.
 
-    A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only when the removal
-    of its VM from the ledger is committed, because until then another node may still start the VM.
+    A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only after its VM was
+    removed from the ledger and that removal is committed. Until then, another node may still start the VM.
     """
     ledger, upto = s.replica.ledger, replication.committed(s)
     row = ledger.placements.get(name)
@@ -112,7 +112,7 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
 
 
 def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
-    """Return the generation for which an unlabelled instance holds its VM's latest memory state, or 0 if there is none.
+    """Return the generation in which the memory of an unlabelled instance is up to date; 0 if the memory may be outdated.
 
     An adopted VM starts with generation 1, and each move to another node raises the generation. So a placement here in the
     expected generation means that no other node has run the VM meanwhile.
@@ -124,10 +124,10 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
 
 
 def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
-    """Return True if the instance is newly found to be rogue: it is running or starting, but this daemon did not start it.
+    """Return True if the instance must now be marked as rogue: it is running or starting, but this daemon did not start it.
 
-    If the VM runs on both nodes of a move, the instance that is not labelled with the placement's generation is rogue. If both
-    instances or neither have that label, the instance on the source node is rogue.
+    During a move, the VM may run on both nodes. If only one instance is labelled with the placement's generation, the other
+    instance is rogue. Otherwise the instance on the source node is rogue.
     """
     if instance.rogue or not (instance.state is VmState.RUNNING or _is_started(instance)):
         return False

@@ -1,4 +1,4 @@
-"""The last check before the hypervisor starts a VM on this node, for starts by users and by this daemon."""
+"""The final check before the hypervisor starts a VM on this node. It applies to starts by users and by this daemon."""
 
 from collections.abc import Iterable
 
@@ -20,7 +20,7 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
     VM. A VM in the ledger may start only if this node has a lease. The VM also needs a committed placement on this node, a live
     migration to this node, or a start by this daemon that is in flight.
 
-    A panic does not block a start: it stops the decisions of daemons, not the actions of people.
+    A panic does not block a start: a panic stops only automatic decisions, not manual actions.
     """
     rows = s.replica.ledger.placements
     row = rows.get(s.replica.ledger.names.get(uuid, name))

@@ -1,4 +1,4 @@
-"""The target of an instance. It depends on the placement of the VM and on what this node may do."""
+"""Computes the desired state (target) of a VM instance from the VM's placement and this node's lease."""
 
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Placed
@@ -16,10 +16,10 @@ def target_of(
     due: bool,
     other: Report | None = None,
 ) -> Target:
-    """Return the target of an instance whose VM has the placement `placed`. The first rule that applies decides.
+    """Return the desired state of an instance. `placed` is the VM's row in the ledger. The first matching rule decides.
 
     - `may_run_vms`: True if this node has a lease.
-    - `held`: True if this node has lost a lease since it was last admitted.
+    - `held`: True if instances must stay suspended, because this node lost its lease and is not readmitted yet.
     - `committed`: True if the placement is committed in an open ledger. An uncommitted placement never causes an instance to be
       started, resumed or destroyed.
     - `due`: True if the VM may be started now.
@@ -50,7 +50,7 @@ def _stays_here(placed: Placed | None, me: NodeId) -> bool:
 
 
 def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
-    """Return the target of an instance whose VM is placed on this node and is not moving."""
+    """Return the desired state of an instance whose VM is placed on this node and is not moving."""
     if not placed.on or instance.ended or instance.ended_at is not None:
         return Target.KEEP
     if instance.state is None:
@@ -63,13 +63,13 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
 
 
 def _awaits_label(instance: Instance, placed: Placed) -> bool:
-    """Return True if the instance has no generation label only because it is starting, or was adopted just now."""
+    """Return True if the instance's generation label is missing only because the VM is starting or was just adopted."""
     starting = instance.ticket is not None and instance.operation is Operation.START
     return instance.generation == 0 and (instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation)
 
 
 def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
-    """Return the target of an instance while its VM moves to another node. Neither node starts or resumes the VM.
+    """Return the desired state of an instance while its VM moves to another node. Neither node starts or resumes the VM.
 
     The source destroys its suspended instance if the destination runs the VM. The destination destroys its suspended instance
     if the source reports a failed migration. If both instances are suspended, both end up destroyed, because it is unknown

@@ -10,10 +10,10 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
-"""The number of pauses in a row, caused by failures, after which another node should try to run the VM. With the default
-back-off, 12 pauses take at least 2.5 minutes. The lower limit is for a VM with a storage that this node does not reach."""
+"""After this number of consecutive pauses caused by failures, the VM should be tried on another node. With the default
+back-off, 12 pauses take at least 2.5 minutes. The smaller number applies if this node cannot reach one of the VM's storages."""
 LATE_REPORT_MS = 3000
-"""How long the target of a failed migration waits for its hypervisor to report that the VM has arrived after all (ms)."""
+"""How long (ms) the destination of a failed migration waits for a late hypervisor report that the VM has arrived."""
 
 
 def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
@@ -44,13 +44,13 @@ def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 
 def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
-    """Update the failure state: give up on a VM that fails too often, retry after a new placement, and clear finished moves."""
+    """Update the failure state: stop retrying a VM that fails too often, retry after a new placement, clear finished moves."""
     if (instance.exhausted and instance.exhausted != row.generation) or (instance.failing and row.node != s.me):
         instance.asked_again()
         s.instances.turn += 1
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
-        # Either the ledger has recorded the shutdown, so that a later start is a new request, or the shutdown was part of a
-        # move.
+        # Clear the flag: the ledger has recorded the shutdown, or the shutdown was part of a move. A later start is a new
+        # request.
         instance.ended = False
         s.instances.turn += 1
     if row.node == s.me:
@@ -77,7 +77,7 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
-    """Return `target`, but delay destroying the instance of an incoming migration, because the migration may have completed."""
+    """Return `target`, but postpone a destroy if the instance is an incoming migration, which may have completed meanwhile."""
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.grace_until = None
         return target

@@ -1,4 +1,4 @@
-"""On a new node, VMs that have never been in a ledger keep running without a lease until the cluster adopts them.
+"""On a new node, VMs that were never in a ledger may run without a lease. This lasts until the cluster adopts them.
 
 The daemons of a new cluster start one after the other, so at first there is no quorum. The VMs that already run are not managed
 yet. No other node would start them, so they are exempt from suspension.
@@ -15,7 +15,7 @@ from corolistener.ids import Instant, VmName
 
 
 def unknown(s: VmsScope, name: VmName) -> bool:
-    """Return True if no ledger that this node ever had contains this VM, and no label shows an earlier placement.
+    """Return True if the VM was never in this node's ledger, and has no label from an earlier placement.
 
     A node whose disk lost the ledger looks like a new node. Only the label in the VM's metadata shows the difference.
     """
@@ -47,7 +47,7 @@ def named(s: VmsScope) -> bool:
 
 
 def responsible(s: VmsScope) -> bool:
-    """Return True if an instance exists here, or may exist, whose VM could be in the ledger of some node."""
+    """Return True if this node may have an instance of a VM that some node's ledger could contain."""
     instances = [(name, instance) for name, instance in s.instances.vms.items() if not instance.foreign]
     return any(
         not unknown(s, name) for name, instance in instances if instance.state is not None or instance.doubt or instance.risky

@@ -12,7 +12,7 @@ from corolistener.ids import Instant, Ticket
 
 
 def feed(s: VmsScope, now: Instant) -> None:
-    """Feed the watchdog if this node has a lease and is admitted, or if all VMs are confirmed suspended. Else let it starve."""
+    """Feed the watchdog only if this node has a lease and is admitted, or if all VMs are confirmed suspended."""
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
