@@ -30,7 +30,7 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
         row = None
     if row is not None:
         if not admission.may_run_vms(s, now):
-            return "this node has no lease: no quorum confirms that it may run vms"
+            return "this node has no lease, so it must not run VMs; a lease requires quorum"
         instance = s.instances.vms.get(row.vm.name)
         if instance is not None and instance.ticket is not None and instance.operation in (Operation.START, Operation.RESUME):
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
@@ -52,7 +52,7 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     if not replication.is_committed(s, name, replication.committed(s)):
         return f"the placement of {name} is not on the disks of a majority of nodes yet"
     if instance is not None and row.node == s.me and instance.exhausted == row.generation:
-        return f"this node has given {name} up after repeated failures, and another node may be starting it"
+        return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"
     if row.to:
         arriving = row.to == s.me and row.live
         return "" if arriving else f"{name} is on its way from node {row.node} to node {row.to}"
