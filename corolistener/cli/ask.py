@@ -1,4 +1,5 @@
-"""Access to the settings and the daemon for the verbs. `request` first reports a panic on stderr."""
+"""Gives the verbs access to the settings and to the daemon. If the cluster is in panic, `request` prints a warning on
+stderr."""
 
 import os
 import re
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
     from corolistener.coroconf.tree import Document
 
 CHANGE_SILENCE_S = 60.0
-"""Seconds to wait for the daemon's answer to a change request, which a slow disk on one node can delay. This is longer than the
-daemon's own timeout for the request."""
+"""Timeout in seconds for the daemon's answer to a change request. A slow disk on one node can delay the answer. This timeout
+is longer than the daemon's own timeout for the request."""
 NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECASE | re.ASCII)
 """Matches a node id such as `n4` or `node 4`. Outputs use this form for a node without a name."""
 
@@ -77,9 +78,9 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
 
 
 def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
-    """Return corosync.conf before and after the change to `version`; None if this node does not have both files.
+    """Return the content of corosync.conf before and after the change to `version`, or None if this node lacks either file.
 
-    The old content comes from the saved versions, because the user may have edited corosync.conf in place before pushing it.
+    The old content is read from the saved versions, because the user may have edited corosync.conf in place before pushing it.
     """
     from corolistener.coroconf.tree import parse
     from corolistener.effects.confstore import Versions
@@ -97,8 +98,8 @@ def _last_change(config: str | None, version: int) -> "tuple[Document, Document]
 def _session(config: str | None, open_session: Callable[[str], Client]) -> Client:
     """Open a session with the daemon.
 
-    If the settings file is unusable, try the run directory of the last good settings, because the daemon keeps running with
-    those settings.
+    If the settings file is unusable, the daemon keeps running with the last good settings. In that case, look for its socket in
+    the run directory of those settings.
     """
     try:
         return open_session(settings.load(config).paths.run)
@@ -123,7 +124,7 @@ def tell_panic(status: dict[str, Any]) -> None:
 
 
 def tell_state(status: dict[str, Any], as_json: bool) -> None:
-    """Print a warning if the cluster is in panic, and a warning if this node has no quorum.
+    """Print warnings if the cluster is in panic or this node has no quorum.
 
     The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
     """
@@ -136,14 +137,15 @@ def tell_state(status: dict[str, Any], as_json: bool) -> None:
 
 
 def node_id(config: str | None, node: str, lost: bool = False) -> int:
-    """Return the id of one node that the user has named. See `node_ids`."""
+    """Convert a node argument of the command line to a node id. See `node_ids`."""
     return node_ids(config, [node], lost)[0]
 
 
 def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
-    """Convert the nodes that the user has named (see `meant`) to ids, without duplicates. Raises RequestRefused.
+    """Convert node arguments of the command line to node ids, without duplicates. Raises RequestRefused.
 
-    If `lost` is set, also accept the id of a node that was removed from the nodelist but is still in the cluster's records.
+    `meant` describes the accepted forms. If `lost` is set, also accept the id of a node that was removed from the nodelist but
+    is still in the cluster's records.
     """
     with reader(config) as daemon:
         status = daemon.status()
@@ -158,8 +160,8 @@ def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> li
 def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
     """Convert the user's input `node` to a node id. The input is an id, a name, or a form such as `n4` or `node 4`.
 
-    `listed` contains (id, name) for each node. Raises RequestRefused, with the possible nodes in its message, unless exactly
-    one node matches.
+    `listed` contains (id, name) for each node. Raises RequestRefused if no node or several nodes match. The error message lists
+    the nodes that the user can choose from.
     """
     found = _matching(node, listed)
     if len(found) == 1:
@@ -173,7 +175,7 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
 
 
 def _matching(node: str, listed: Sequence[tuple[int, str]]) -> set[int]:
-    """Return the ids of the nodes that match the input. A form such as `n4` counts only if no name or id matches."""
+    """Return the ids of the nodes that match the input. The form `n4` is tried only if the input matches no name and no id."""
     found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
     if not found and (number := NUMBERED.fullmatch(node)):
         found = {each for each, _ in listed if each == int(number[1])}

@@ -42,7 +42,8 @@ LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60
 """A file timestamp more than this many seconds in the future indicates a wrong clock."""
 FILES_S, RING_S, ALL_S = 0.5, 0.8, 1.2
-"""Deadlines in seconds after the start of `check`: for reading corosync.conf, for corosync's answer, and for all checks."""
+"""Three deadlines, in seconds after `check` starts: to read corosync.conf, to get corosync's answer, and to finish all
+checks."""
 DAEMON_S = 0.8
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 
@@ -93,7 +94,8 @@ def findings(config: str | None) -> Iterator[Finding]:
 
 
 def _places(found: Found) -> list[Check]:
-    """Return one check for each directory that the daemon writes to, because each may be on a disk of its own."""
+    """Return a separate check for each directory that the daemon writes to, because the directories may be on different
+    disks."""
     return [
         Check("room", partial(check_host.room, what, path), f"the disk of {path}", grave=True)
         for what, path in check_host.places(found).items()
@@ -136,7 +138,7 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
 
 
 def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Wait for the corosync query `asked` until the deadline `end`.
+    """Wait for the result of the corosync query `asked`, at most until the deadline `end`.
 
     Return corosync's state (None on failure), and a finding that reports whether corosync responds.
     """
@@ -152,7 +154,7 @@ def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Findin
 
 
 def _node(found: Found) -> Iterator[Finding]:
-    """Check which node of the nodelist this machine is, and that corosync runs as this node."""
+    """Find this machine in the nodelist, and check that corosync runs with the node id of that entry."""
     if found.facts is None:
         return
     here = node_here(found.facts.nodes)
@@ -193,7 +195,7 @@ def _address(found: Found) -> Iterator[Finding]:
 
 
 def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
-    """Report network devices that have the cloud IP although the daemon does not hold it there.
+    """Report network devices on which the cloud IP is configured, although the daemon does not manage it on those devices.
 
     `status` is the daemon's status, or None if the daemon is not running.
     """
@@ -209,7 +211,8 @@ def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
 
 
 def _service(found: Found) -> Iterator[Finding]:
-    """Check that the service's hooks are executable. The main hook is needed even with a systemd unit, which it controls."""
+    """Check that the service's hooks are executable. This includes the main hook if the service is a systemd unit, because
+    the hook controls the unit."""
     service = found.settings.service
     if service.unit:
         yield Finding(OK, "service", f"systemd unit {service.unit}")
@@ -273,7 +276,8 @@ def _safety(found: Found) -> Iterator[Finding]:
 
 
 def _locks(found: Found) -> Iterator[Finding]:
-    """Check that only root can remove lock files: root must own the directory, and it must be sticky if others can write."""
+    """Check that only root can remove lock files. Root must own the lock directory. If other users can write to the
+    directory, it must have the sticky bit."""
     path = found.settings.locks.directory
     try:
         look = os.stat(path)
@@ -312,7 +316,8 @@ def _drop_in(found: Found) -> Iterator[Finding]:
 
 
 def _clock(found: Found) -> Iterator[Finding]:
-    """Report files with a time in the future: this node's clock was wrong when they were written, or is wrong now."""
+    """Report files whose timestamp is in the future. Either this node's clock is wrong now, or it was wrong when the files
+    were written."""
     settings, now = found.settings, time.time()
     paths = (settings.path, settings.cluster.corosync_conf, settings.cluster.key_file, settings.vmmgr.conf)
     ahead = {path: os.stat(path).st_mtime - now for path in paths if os.path.exists(path)}

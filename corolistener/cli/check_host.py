@@ -29,7 +29,7 @@ GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
 
 
 def places(found: Found) -> dict[str, str]:
-    """Return the directories that the daemon writes to, by purpose."""
+    """Return the directories that the daemon writes to, keyed by their purpose."""
     settings = found.settings
     return {
         "corosync.conf": os.path.dirname(os.path.realpath(settings.cluster.corosync_conf)),
@@ -55,7 +55,7 @@ def room(what: str, path: str, found: Found) -> Iterator[Finding]:
 
 
 def _unwritable(path: str) -> str:
-    """Return the reason why a file of NEEDED bytes cannot be written, "" if it can."""
+    """Try to write a test file of NEEDED bytes. Return the reason if that fails, else ""."""
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-check-") as file:
             os.posix_fallocate(file.fileno(), 0, NEEDED)
@@ -80,7 +80,8 @@ def replaceable(found: Found) -> Iterator[Finding]:
 
 
 def machine(found: Found) -> Iterator[Finding]:
-    """Yield a note if this node is a virtual machine. On a node with a hypervisor, the watchdog check gives the warning."""
+    """Yield a note if this node is a virtual machine. Nodes that run VMs are skipped, because the watchdog check covers
+    them."""
     if found.settings.vms.uri is None and virtual():
         text = "this node is a virtual machine: never suspend or live-migrate it, because that pauses its clock"
         yield Finding(NOTE, "machine", text)
@@ -109,7 +110,10 @@ def enabled(unit: str) -> bool:
 
 
 def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
-    """Yield the findings about `said`, the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file."""
+    """Check the systemd units and yield the findings.
+
+    `said` is the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file.
+    """
     loaded = [dict(line.split("=", 1) for line in unit.splitlines() if "=" in line) for unit in said.strip().split("\n\n")]
     ours = next((unit for unit in loaded if unit.get("Id") == UNIT and unit.get("LoadState") == "loaded"), {})
     problems = [*_state_problems(loaded), *(_missing_relations(ours, shipped_unit) if ours else ())]
@@ -132,7 +136,7 @@ def _state_problems(loaded: list[dict[str, str]]) -> Iterator[str]:
 
 
 def _missing_relations(ours: dict[str, str], shipped_unit: str) -> Iterator[str]:
-    """Yield a warning for each kind of dependency in which our loaded unit lacks an entry of the shipped unit."""
+    """Compare the loaded unit with the shipped unit file, and yield a warning for missing After=, Before= or Wants= entries."""
     for relation in ("After", "Before", "Wants"):
         lines = [line.partition("=")[2] for line in shipped_unit.splitlines() if line.startswith(f"{relation}=")]
         if missing := sorted(set(" ".join(lines).split()) - set(ours.get(relation, "").split())):

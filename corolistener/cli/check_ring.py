@@ -23,14 +23,14 @@ from corolistener.effects.pull import Pull, PullResult, compare
 from corolistener.errors import ConfigError
 
 PATIENCE_S = 0.8
-"""Timeout in seconds for other nodes, programs and the resolver: shorter than the time of the whole check."""
+"""Timeout in seconds for queries to other nodes, programs and the DNS resolver. It is shorter than the timeout of `check`."""
 CONSENSUS_PERCENT = 120
 """corosync's default: consensus is 120 % of token."""
 CLOCK_S = 2.0
 """Maximum clock difference between nodes in seconds. A smaller difference is normal and harmless."""
 KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.")
 MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-35092": (3, 2, 0)}
-"""Maps each corosync vulnerability that a single packet can exploit to the first version that fixes it."""
+"""Maps each corosync vulnerability to the first version that fixes it. Lists only those that a single packet can exploit."""
 CHANGES = Path("/usr/share/doc/corosync/changelog.Debian.gz")
 HOSTS = Path("/etc/hosts")
 ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
@@ -50,7 +50,7 @@ def ask() -> Ring:
 
 
 def quorum(found: Found) -> Iterator[Finding]:
-    """Check that this node has quorum, and would keep it if one more vote were lost."""
+    """Check that this node has quorum, and that the quorum would survive the loss of one more vote."""
     votes = found.ring.votes if found.ring is not None else None
     if votes is None:
         return
@@ -95,7 +95,7 @@ def _running(found: Found) -> dict[int, object]:
 
 
 def others(found: Found) -> Iterator[Finding]:
-    """Check whether another node has a newer corosync.conf, a different key or a different time, by asking its daemon."""
+    """Query the daemons of the other nodes, and check for a newer corosync.conf, a different key or a clock difference."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
     cluster = found.settings.cluster
@@ -160,7 +160,7 @@ def times(found: Found) -> Iterator[Finding]:
 
 
 def _outage(settings: Settings) -> str:
-    """Return a sentence that states how long quorum can be lost before the VMs are rebooted."""
+    """Return a sentence that tells the user how long a network outage can last before the VMs are rebooted."""
     fencing = settings.fencing
     terms = {"grace": fencing.grace_ms, "margin": fencing.margin_ms}
     if ProofKind.SUSPEND not in fencing.proofs:
@@ -183,7 +183,7 @@ def _timers(found: Found) -> tuple[int, int, str]:
 
 
 def program(found: Found) -> Iterator[Finding]:
-    """Check that the installed corosync has no known vulnerability with which a packet can crash it."""
+    """Check that the installed corosync has no known vulnerability that lets a network packet crash it."""
     path = corosync_check.program()
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")

@@ -36,8 +36,8 @@ def look(settings: Settings, document: Document | None) -> Iterator[Said]:
 
 
 def _places(settings: Settings) -> Iterator[Said]:
-    """Check that other users cannot tamper with the paths that the daemon writes to. See `check._locks` for
-    the lock directory."""
+    """Check that other users cannot tamper with the paths that the daemon writes to. `check._locks` checks the lock
+    directory."""
     told = 0
     for level, path, why in _objections(settings):
         told += 1
@@ -124,7 +124,7 @@ def certificates(qemu_conf: str) -> str:
 
 
 def _programs(settings: Settings) -> Iterator[Said]:
-    """Check that only root can change the files that the daemon, corosync and libvirt run or read as root.
+    """Check that only root can modify the programs and files that the daemon, corosync and libvirt use with root privileges.
 
     The settings file is not included, because it is checked whenever it is loaded.
     """

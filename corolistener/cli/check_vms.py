@@ -87,8 +87,10 @@ def needs(found: Found) -> Iterator[Finding]:
 
 
 def _hook(found: Found) -> Iterator[Finding]:
-    """Check that our hook is installed and that libvirt was started afterwards, because libvirt looks for
-    hooks only at startup."""
+    """Check that our libvirt hook is installed, and that libvirt was started after the installation.
+
+    libvirt looks for hooks only at startup.
+    """
     if not os.access(HOOK, os.X_OK):
         text = "libvirt's hook is not installed, so users can start VMs on the wrong node: `corolistener hooks install`"
         yield Finding(WARNING, "vms", text, HOOK)
@@ -100,7 +102,7 @@ def _hook(found: Found) -> Iterator[Finding]:
 
 
 def _hypervisors() -> dict[str, float]:
-    """Return the running daemons of libvirt, and when they started, in seconds since 1970."""
+    """Return the running libvirt daemons with their start times, in seconds since 1970."""
     found = {}
     boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
     for process in PROC.glob("[0-9]*"):
@@ -114,8 +116,10 @@ def _hypervisors() -> dict[str, float]:
 
 
 def _guests(found: Found) -> Iterator[Finding]:
-    """Warn if libvirt-guests is enabled. That service shuts the VMs down when the node shuts down, which looks to the cluster
-    as if their users had stopped them."""
+    """Warn if libvirt-guests is enabled.
+
+    That service shuts down the VMs when the node shuts down. The cluster would then assume that users had stopped the VMs.
+    """
     if check_host.enabled("libvirt-guests"):
         text = "libvirt-guests would shut VMs down with the host: `systemctl disable libvirt-guests`"
         yield Finding(WARNING, "vms", text)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
-"""The placeholder for the pushed file's name in the daemon's error messages. The daemon does not receive the real name."""
+"""The daemon's error messages use this placeholder for the name of a pushed file, because the daemon does not know the name."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
@@ -147,7 +147,7 @@ def _log(args: argparse.Namespace) -> int:
 def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
     """Return the rollbacks of corosync.conf, keyed by the version that was rolled back.
 
-    Completed rollbacks are read from disk. The daemon is queried too, because only its status shows a rollback in progress.
+    Completed rollbacks are read from disk. A rollback in progress is read from the daemon's status.
     """
     found: dict[int, dict[str, Any]] = {
         each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}

@@ -18,10 +18,10 @@ from corolistener.errors import EffectError
 
 PAGE = 1000
 FIRST = 10
-"""How many earlier events --follow shows without --since."""
+"""The number of past events that --follow shows first, if --since is not given."""
 OVERLAP = 1000
-"""How many of the latest event ids --follow reads again in each poll. When several nodes write to one database, an event can
-become visible later than an event with a higher id."""
+"""In each poll, --follow rereads this number of recent event ids. When several nodes write to one database, events can
+become visible out of id order."""
 FOLLOW_S = 1.0
 TIME = "a time in UTC such as 2026-01-31T17:30, or a time before now: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")
@@ -55,7 +55,7 @@ def moment(text: str) -> datetime:
 
 
 def code(text: str) -> str:
-    """Check and return the value of the option CODE."""
+    """Validate the argument of --code, and return it."""
     if text not in CATALOGUE:
         raise argparse.ArgumentTypeError(f"unknown code {text!r}{nearest(text, CATALOGUE) or '; see corolistener-log(7)'}")
     return text
@@ -84,9 +84,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
-    """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning for each gap.
+    """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning if events are missing.
 
-    The times of other nodes are converted to this node's clock, so that a cause comes before its effect.
+    The timestamps of other nodes are converted to this node's clock, so that a cause is listed before its effect.
     """
     found = stores.everywhere(Newest(wanted))
     missing = found.missing + [f"{who}: only the newest are shown; use a shorter period or a filter" for who in found.shortened]

@@ -46,7 +46,7 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
 
 
 def _test(config: str | None, node: str) -> int:
-    """Run the fence agents directly, without the daemon: this tests the programs and the settings before they are needed."""
+    """Test the fence agents by running them directly, without the daemon. This reveals errors before a real failure."""
     import asyncio
 
     from corolistener.daemon.links import linked

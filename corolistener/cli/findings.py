@@ -22,7 +22,8 @@ T = TypeVar("T")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Finding:
-    """One line of the output. `line` is 0 if the finding is not about a line, `path` is empty if it is not about a file."""
+    """A finding is one line of the output of `check`. `path` and `line` locate the problem in a file; "" and 0 if not
+    applicable."""
 
     level: str
     topic: str
@@ -81,7 +82,10 @@ class Check(NamedTuple):
 
 
 def within(end: float, function: Callable[[], T]) -> T:
-    """Return the function's result. Raises the function's exceptions, or TimeoutError at the time `end` (time.monotonic)."""
+    """Run the function and return its result. Its exceptions propagate.
+
+    Raises TimeoutError if the function has not finished by the deadline `end`, a time.monotonic() value.
+    """
     return started(function).result(max(0.0, end - time.monotonic()))
 
 

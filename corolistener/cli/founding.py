@@ -33,10 +33,10 @@ PLACES = {
     "conf/logrotate": "logrotate.d/corolistener",
     "conf/tmpfiles.conf": "tmpfiles.d/corolistener.conf",
 }
-"""Where the shipped files belong below /etc. They are installed if systemd runs."""
+"""The target paths of the shipped files below /etc. The files are installed only if systemd is running."""
 PACKAGED = "/usr/lib"
-"""The directory in which the Debian package installs the shipped files. Files found there are not copied to /etc, because the
-copies would override the files of later package versions."""
+"""The directory in which the Debian package installs the shipped files. If a file exists there, it is not copied to /etc,
+because the copy would override later package versions."""
 UNTOUCHED = "corosync keeps running"
 HINT = "`corolistener status` and `corolistener check` show details"
 VERSION_S = 30.0
@@ -106,12 +106,12 @@ def key_paths(found: Settings) -> tuple[Path, Path]:
 
 
 def has_key(found: Settings) -> bool:
-    """Return whether this machine has a key that the nodes share."""
+    """Return whether this machine has a shared key file."""
     return any(path.exists() for path in key_paths(found))
 
 
 def set_up(args: argparse.Namespace, found: Settings) -> bool:
-    """Return whether this machine has settings and a key, which corolistener needs in addition to corosync.conf."""
+    """Return whether this machine has both a settings file and a shared key. corolistener needs both, besides corosync.conf."""
     return settings_file(args).exists() and has_key(found)
 
 
@@ -151,7 +151,7 @@ def corosync_version() -> str:
 
 
 def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
-    """Print the plan, and return whether to continue. The user is asked only on a terminal, and only without --yes."""
+    """Print the plan, and return whether to continue. Prompts for confirmation on a terminal, unless --yes is given."""
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
     if args.dry_run or args.yes or not terminal():
         return not args.dry_run
@@ -199,7 +199,7 @@ def start_plan(vms: bool, corosync: bool = True) -> list[str]:
 
 
 def unpackaged() -> dict[Path, Path]:
-    """Return the shipped files that no Debian package has installed, by their target path in /etc."""
+    """Return the shipped files that were not installed by the Debian package, keyed by their target path in /etc."""
     return {Path("/etc", place): Path(shipped(name)) for name, place in PLACES.items() if not Path(PACKAGED, place).exists()}
 
 
@@ -245,7 +245,11 @@ def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
 def _roll_back(
     restorers: Iterable[Callable[[], None]], which: Sequence[str], before: units.Before | None, opened: bool
 ) -> None:
-    """Undo a failed setup. `before` is None if no unit was restarted. `opened`: the setup made libvirt listen for TLS."""
+    """Undo a failed setup.
+
+    - `before`: the state of the systemd units before the restart, or None if no unit was restarted.
+    - `opened`: True if the setup has opened libvirt's TLS port.
+    """
     if before is not None:
         units.withdraw(before, which)
     if opened:
@@ -297,7 +301,7 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
 
 
 def _silent_ring(args: argparse.Namespace) -> str:
-    """Return a suffix for the progress line that names the ring ports that do not answer; "" if all answer."""
+    """Return text for the progress line that lists the unreachable ring ports; "" if all ports answer."""
     document = corosync_conf(args)
     silent = ports.silent_ring(document, read_facts(document)).values()
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
@@ -310,7 +314,7 @@ def corosync_conf(args: argparse.Namespace) -> Document:
 
 
 def until(args: argparse.Namespace, judge: Callable[[dict[str, Any]], Seen], hint: str) -> int:
-    """Poll the daemon's status until `judge` returns an exit status, and return that exit status.
+    """Poll the daemon's status until `judge` returns an exit status, and return that value.
 
     The daemon does not need to be running yet.
     """

@@ -7,7 +7,7 @@ from corolistener.daemon.catalogue import CATALOGUE
 
 
 def when(time: datetime | str) -> str:
-    """Return a time in UTC, to the second, as the options --at and --since accept it."""
+    """Format a time in UTC with a precision of one second. The options --at and --since accept this format."""
     return f"{(time if isinstance(time, str) else time.isoformat())[:19]}Z"
 
 
@@ -17,13 +17,12 @@ def seconds(ms: int) -> str:
 
 
 def meaning(code: str) -> str:
-    """Return the meaning of a log code as a suffix for its log line; '' for an unknown code, such as one
-    from a newer version."""
+    """Return the explanation of a log code, to be appended to a log line. Return '' if the code is unknown to this version."""
     return f": {CATALOGUE[code].meaning}" if code in CATALOGUE else ""
 
 
 def last_words(node: str, fields: dict[str, str]) -> Iterator[str]:
-    """Format a `last-words` log entry, in which a node recorded why it might be reset. Yields the lines."""
+    """Format a `last-words` log entry as lines of text. A node writes such an entry to record why it may soon be reset."""
     why = fields["why"]
     yield f"{node} wrote at {when(fields['at'])}, before it went down: {why}{meaning(why.partition(' ')[0])}"
     for line in fields["warnings"].splitlines():

@@ -137,7 +137,7 @@ def _limit_s(settings: Settings, verb: str) -> float:
 
 
 def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
-    """Return the input values ("facts") to pass to the hook for this verb, as far as they are available now.
+    """Return the input values ("facts") to pass to the hook for this verb. Values that are not available now are left empty.
 
     Raises RequestRefused if calling the hook could stop a primary database.
     """
@@ -163,7 +163,7 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
 
 
 def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
-    """Return the facts for a verb that copies the database: the primary's address and this node's name."""
+    """Return the input values for a hook call that copies the database: the primary's address and this node's name."""
     primary = settings.facts()["cloud_ip"] or (master and master.address)
     return {"primary": primary, "node": me and (me.name or str(me.id))}
 

@@ -21,7 +21,7 @@ PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"
 """The directory in which VMmanager's scripts expect the `corolistener` program."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
-"""This line identifies our hook, in every version. A file without it is not ours."""
+"""The marker line that identifies our libvirt hook. It is the same in all versions. A file without it is another program's."""
 
 
 def arguments(parser: Parser) -> None:
@@ -58,9 +58,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def install(settings: Settings, directory: Path) -> bool:
-    """Install libvirt's hook and print the result. Return True if the hook is new: libvirt must then be restarted to find it.
+    """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
 
-    Raises ConfigError, RequestRefused.
+    Return True if the hook did not exist before. libvirt must then be restarted, because it looks for hooks only at startup.
     """
     wanted, place = filled(settings), directory / PLACE
     found = _found(place)
@@ -94,7 +94,7 @@ def _link(place: Path) -> None:
 
 
 def filled(settings: Settings) -> str:
-    """Return the text of the shipped hook with the paths of this installation. Raises ConfigError."""
+    """Return the text of the shipped hook, with the paths of this installation filled in. Raises ConfigError."""
     path = shipped_hook("libvirt/qemu")
     try:
         text = Path(path).read_text(encoding="utf-8")

@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def look_for_rivals() -> None:
-    """Raise RequestRefused if another program on this machine manages VMs. Warn of addresses that Pacemaker holds."""
+    """Raise RequestRefused if another program on this machine manages VMs. Warn about IP addresses that Pacemaker manages."""
     for rival in rivals():
         raise RequestRefused("other-manager", str(rival))
     for address, resource in addresses().items():
@@ -71,7 +71,7 @@ def look_for_rivals() -> None:
 def arrived(status: dict[str, Any], others: bool) -> Seen:
     """Return the progress of this node's join.
 
-    The join is complete when this node is a member and, if `others` is set, at least one other node is a member too.
+    The join is complete when this node is a member. If `others` is set, at least one other node must be a member too.
     """
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
@@ -104,7 +104,7 @@ def _status(args: argparse.Namespace) -> dict[str, Any] | None:
 def _refuse_vms(found: Settings) -> None:
     """Raise RequestRefused if the settings enable VM management.
 
-    During an import, the daemon would suspend this node's VMs until corolistener runs on a majority of the nodes.
+    Otherwise the daemon would suspend this node's VMs during the import, until corolistener runs on a majority of the nodes.
     """
     if found.vms.uri is not None:
         why = "[vms] uri is set, so VMs here would be suspended until corolistener runs on most nodes"

@@ -23,7 +23,8 @@ from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 SPARE_MS = 5000
-"""Margin in ms added to an incident's duration when querying its events, because nodes detect a failure at different times."""
+"""When the events of an incident are queried, the time range is extended by this margin in ms, because nodes detect a
+failure at different times."""
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
@@ -31,7 +32,7 @@ NONE = "no incident is recorded"
 
 
 def arguments(parser: Parser) -> None:
-    """Add the subcommands last, list, show ID; each with [--json]."""
+    """Add the subcommands `last`, `list` and `show ID`. Each accepts --json."""
     actions = parser.add_subparsers(dest="action", metavar="last|list|show", required=True)
     actions.add_parser("last", help="show the newest incident")
     actions.add_parser("list", help="list the incidents, oldest first")
@@ -73,7 +74,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
-    """Return the index of the incident with the id `wanted`, or of the newest incident for None. Raises RequestRefused."""
+    """Return the index of the incident with the id `wanted`. If `wanted` is None, choose the newest. Raises RequestRefused."""
     for at in reversed(range(len(found))):
         if wanted is None or any(each["fields"]["incident"] == wanted for each in found[at].losses):
             return at

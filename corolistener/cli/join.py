@@ -19,7 +19,7 @@ from corolistener.ids import NodeId
 from corolistener.wire.pull import token_of
 
 ASK_S = ADMIT_S + 10
-"""Timeout of the join request in seconds. It allows for queueing: machines that join at the same time are added one by one."""
+"""Timeout of the join request in seconds. It includes time for queueing, because concurrent joins are processed one by one."""
 LISTED = "the member may have added this machine to the nodelist: `corolistener node remove {}` there removes it"
 
 
@@ -59,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     except BaseException as error:
         if place and place[0] is not None:
             _undo(wanted, place[0])
-        elif not isinstance(error, RequestRefused):  # the text of a refusal already contains the remedy
+        elif not isinstance(error, RequestRefused):  # a refusal's message already says what to do
             complain(LISTED.format(socket.gethostname()))
         raise
     facts = founding.cluster_here(conf)
@@ -71,7 +71,7 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
     """Read the join token, and return the parameters for fetching the cluster's files. Raises ConfigError, RequestRefused."""
     args.token = "" if args.token_file else "-"
     token = config.join_token(args)
-    token_of(token)  # refuses a malformed token before anything is changed
+    token_of(token)  # reject a malformed token before anything is changed
     return Pull(
         Path(found.cluster.corosync_conf),
         founding.key_paths(found),
@@ -119,14 +119,14 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
 
 
 def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
-    """Raise RequestRefused unless both this machine and the ADDRESS argument are in the nodelist of the local corosync.conf."""
+    """Raise RequestRefused if the local nodelist does not contain both this machine and the ADDRESS argument."""
     members = {address for node in present.nodes for address in node.addresses}
     if node_here(present.nodes) is None or not resolved([args.source])[args.source] & _all(members):
         raise founding.other_cluster(conf, present)
 
 
 def _again(args: argparse.Namespace, present: Facts) -> int:
-    """Handle a machine that already has all files of the cluster: start the stopped units, and wait until it is a member."""
+    """Handle a machine that already has the cluster's files: start the stopped units, and wait until the node is a member."""
     print(f"this machine has the files of cluster {present.cluster_name} already: none is changed")
     if args.dry_run:
         return 0

@@ -18,7 +18,7 @@ WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated
 
 
 def arguments(parser: Parser) -> None:
-    """Add the subcommands save [--redact|--no-redact], list [--json]."""
+    """Add the subcommands `save [--redact|--no-redact]` and `list [--json]`."""
     actions = parser.add_subparsers(dest="action", metavar="save|list", required=True)
     redaction(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
     listing = actions.add_parser("list", help="list the saved journals, oldest first")

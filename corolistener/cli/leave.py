@@ -49,7 +49,7 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Take this node out of the cluster, and return the exit status.
 
-    Raises RequestRefused, ConfigError, EffectError, ClientError. If leaving fails, this node stays in the cluster.
+    If the operation fails, this node stays in the cluster. Raises RequestRefused, ConfigError, EffectError, ClientError.
     """
     if args.forget and not args.remove:
         complain("--forget needs --remove")
@@ -95,7 +95,7 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
-    """Return the files and directories that belong to the cluster."""
+    """Return the paths of the cluster's files and directories on this machine."""
     places = [
         Path(found.cluster.corosync_conf),
         founding.settings_file(args),

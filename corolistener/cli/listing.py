@@ -23,15 +23,15 @@ QUICK_S = 0.5
 """Seconds to wait for the daemon's preformatted node table before falling back to a normal status request."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
 HEAD, TAIL = b'{"id":1,"ok":{"table":"', b'"}}'
-"""The encoded request for the preformatted node table, and the bytes before and after the table in the daemon's answer. A test
-checks that these constants match wire/control."""
+"""The encoded request for the preformatted node table. HEAD and TAIL are the bytes that surround the table in the daemon's
+answer. A test checks that these constants match wire/control."""
 PIECE = 1 << 16
 
 
 def wanted(words: list[str]) -> tuple[bool, str | None] | None:
-    """Parse a `-l` command line without argparse, and return (whether --json is given, the --config path or None).
+    """Parse a `-l` command line without argparse. Return the --json flag and the --config path (None if not given).
 
-    Return None if there are other arguments, which argparse must parse.
+    Return None if there are other arguments. The caller must then use argparse.
     """
     as_json, config, rest = False, None, list(words)
     while rest:
@@ -69,8 +69,8 @@ def run(as_json: bool, config: str | None) -> int:
 def _directory(config: str | None) -> str:
     """Return the daemon's run directory.
 
-    If the settings file is invalid, look for a daemon that runs with the last good settings. Raises ConfigError if no such
-    daemon answers.
+    If the settings file is invalid, look for a daemon that still runs with the last good settings. Raises ConfigError if no
+    such daemon answers.
     """
     try:
         return place.run_directory(config)

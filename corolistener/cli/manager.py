@@ -20,14 +20,16 @@ MGRCTL_S = 30
 TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
 """Error codes that indicate a temporary failure, so that a retry may succeed."""
 WAITING = ("manager", "no-room")
-"""The `why` codes of a VM that waits for a new node after its old node was proven to run nothing."""
+"""The values of a VM's `why` key which mean that the VM is waiting for a new node. Its old node is already proven to run
+nothing."""
 VALUES = {
     "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
     "name": (r"\S+", "a name without blanks"),
     "priority": (r"[0-9]{1,10}", "a whole number"),
     "replication": (r"on|off", "on or off"),
 }
-"""The node attributes that the manager may change. Each maps to a regex for valid values and a description of that format."""
+"""The node attributes that the manager may change. Each attribute has a regex for its valid values, and a description of the
+format."""
 
 
 def arguments(verbs: Any) -> None:
@@ -76,7 +78,7 @@ def nodes(mgrctl: str) -> list[dict[str, str]]:
 
 
 def _node_changed(args: argparse.Namespace) -> int:
-    """Apply the manager's change of a node. Only differences from the nodelist are requested, so the call is idempotent."""
+    """Apply a node change from the manager to the nodelist. Idempotent, because only values that differ are changed."""
     from corolistener.effects.confstore import Versions
 
     settings = ask.load(args.config)
@@ -126,7 +128,7 @@ def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None)
 
 @dataclass(slots=True)
 class Host:
-    """A cluster member on which the manager allows VMs.
+    """A cluster member on which the manager allows VMs to run.
 
     - `id`: the node's id in the nodelist.
     - `vms`: the number of VMs on the node.
@@ -170,7 +172,7 @@ def _relocate(args: argparse.Namespace) -> int:
 
 
 def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
-    """Start a waiting VM, trying the `allowed` nodes with the fewest VMs first, until the daemon accepts a node.
+    """Start a waiting VM on one of the `allowed` nodes. Try the nodes in order of fewest VMs, until the daemon accepts one.
 
     Return "" if the VM no longer waits for a node, else the reason why it could not be started.
     """

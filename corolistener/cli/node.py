@@ -143,7 +143,7 @@ def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:
 
 
 def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
-    """Print the join command, and a separate join token for each of the `nodes`, which are (id, address) pairs."""
+    """Print the join command, and a separate join token for each node. `nodes` is a list of (id, address) pairs."""
     what = f"node {nodes[0][0]} is" if len(nodes) == 1 else f"nodes {vm_words.enumerated([str(node) for node, _ in nodes])} are"
     print(f"{what} in the nodelist. On {'the' if len(nodes) == 1 else 'each'} new machine, as root:")
     try:

@@ -47,12 +47,12 @@ class Port(NamedTuple):
         return f"{self.protocol} {self.first}" + (f"-{self.last}" if self.last > self.first else "")
 
     def at(self, address: str, node: int) -> str:
-        """Return a text that names this port on the given node."""
+        """Return a description of this port on the given node, for use in messages."""
         return f"{self.protocol} port {self.first} of {address} (node {node})"
 
 
 def ring(document: Document) -> list[Port]:
-    """Return corosync's port of each link. Raises ConfigError."""
+    """Return the corosync port for each link. Raises ConfigError."""
     links = max((len(node.addresses) for node in read_facts(document).nodes), default=1)
     given = {each.get("linknumber") or "0": each.get("mcastport") or "" for each in document.sections("totem.interface")}
     ports = [int(port) if (port := given.get(str(link), "")).isdecimal() else RING + link for link in range(links)]
@@ -60,7 +60,7 @@ def ring(document: Document) -> list[Port]:
 
 
 def pull(settings: Settings) -> Port:
-    """Return the port on which the daemon gives corosync.conf to other nodes."""
+    """Return the port on which the daemon serves corosync.conf to other nodes."""
     port = settings.cluster.pull_port
     return Port("TCP", port, port, "corosync.conf, `join` and `leave`", "corolistener does not run there")
 
@@ -123,7 +123,7 @@ def look(found: Found) -> Iterator[Finding]:
 
 
 def _probe(settings: Settings, document: Document, facts: Facts, others: Sequence[NodeFacts], tcp: Sequence[Port]) -> list[str]:
-    """Try the TCP ports, the ring's links and the TLS handshake of the other nodes, and return a text for each failure."""
+    """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
     with_tls = others if certificates.LIBVIRT in tls.needed(settings) else []
     handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
     answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)

@@ -65,7 +65,7 @@ REASON = {
     "older-generation": "it has since been restarted on another node",
     "started-by-hand": "it was started by hand, and belongs elsewhere",
 }
-"""Why an action was taken (core/protocol/actions.Reason)."""
+"""The text for each reason why the core requested an action (core/protocol/actions.Reason)."""
 STATE = {"held": "held here", "none": "not held here", "in-doubt": "in doubt"}
 
 PROOF = {
@@ -99,7 +99,7 @@ CLOSED = {
     "hypervisor-silent": "its hypervisor does not answer",
     "settings": "excluded by its settings",
 }
-"""Why a node gets no VMs (core/status/vms)."""
+"""The text for each reason why a node does not accept VMs (core/status/vms)."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
     "member": "member",
@@ -115,18 +115,19 @@ AWAITS = {
     "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
-"""The text for each condition that a disallowed node can be waiting for (core/status/roster)."""
+"""The text for each condition that a disallowed node may be waiting for before it is readmitted (core/status/roster)."""
 RED, GREEN, YELLOW = 31, 32, 33
 
 
 def coloured(text: str, colour: int) -> str:
-    """Return the text in a colour if standard output is a terminal that shows colours, and NO_COLOR is not set."""
+    """Return the text with colour codes, if stdout is a colour terminal and NO_COLOR is not set. Otherwise return it
+    unchanged."""
     wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return f"\033[{colour}m{text}\033[0m" if wanted else text
 
 
 def word(words: dict[str, str], code: object) -> str:
-    """Return the meaning of a code. An unknown code, from a newer daemon, is returned unchanged."""
+    """Return the description of a code. An unknown code, such as one from a newer daemon, is returned unchanged."""
     return words.get(str(code), str(code))
 
 
@@ -137,7 +138,7 @@ def obstacle(node: dict[str, Any], code: str) -> str:
 
 
 def appeared(where: dict[str, Any]) -> str:
-    """Report that other programs put the cloud IP on a device of this node."""
+    """Return a message saying that another program has added the cloud IP to a network device of this node."""
     times = "once" if where["times"] == 1 else f"{where['times']} times, last"
     return f"another program put it on {where['device']} {times} {duration(where['ms_ago'])} ago, and it was removed"
 
@@ -156,7 +157,7 @@ def duration(milliseconds: int) -> str:
 
 
 def panic(told: dict[str, Any]) -> str:
-    """Return the line that every output begins with during a panic."""
+    """Return the warning line that is printed at the top of all output during a panic."""
     evidence = f" ({told['evidence']})" if told.get("evidence") else ""
     since = f" since {told['at']}" if told.get("at") else ""
     return f"PANIC{since}: {told.get('reason')}{evidence}; nothing is decided about VMs until `corolistener recover`"
@@ -173,7 +174,7 @@ def first_lines(status: dict[str, Any]) -> list[str]:
 
 
 def version(config: dict[str, Any]) -> str:
-    """Return a version of corosync.conf, with the first digits of its hash."""
+    """Format the version number of a corosync.conf, followed by the first digits of the file's hash."""
     return f"{config['version']} ({str(config['sha256'])[:8]})" if config["sha256"] else "none"
 
 
@@ -214,7 +215,7 @@ def done(answer: dict[str, Any]) -> str:
 
 
 def narrow(answer: dict[str, Any]) -> str:
-    """Return a warning if the changed cluster would lose quorum by losing one more vote; else ""."""
+    """Return a warning if, after the change, the loss of one more vote would cause a loss of quorum; else ""."""
     if "needed" not in answer:
         return ""
     return (
@@ -233,7 +234,7 @@ def probation(answer: dict[str, Any]) -> str:
 
 
 def rolled_back(told: dict[str, Any]) -> str:
-    """Return a text with the state and the reason of a rollback. `told` is the status of the rollback."""
+    """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
     nodes = ", ".join(map(str, told["lost"]))
     lost = "the quorum was" if not nodes else f"node {nodes} was" if len(told["lost"]) == 1 else f"nodes {nodes} were"
     done = (
@@ -245,7 +246,7 @@ def rolled_back(told: dict[str, Any]) -> str:
 
 
 def join_command(source: str) -> str:
-    """Return the command with which a new node joins through the member at `source`.
+    """Return the `join` command for a new node. `source` is the address of the member that the new node will contact.
 
     The command does not include the join token, because command lines are visible to all users.
     """

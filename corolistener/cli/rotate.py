@@ -20,7 +20,8 @@ from corolistener.errors import RequestRefused
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
-"""Extra seconds to wait after the probation of a change, so that a last-moment rollback has time to rewrite corosync.conf."""
+"""Extra seconds to wait after a change's rollback window has ended. A last-moment rollback needs this time to rewrite
+corosync.conf."""
 
 
 def run(args: argparse.Namespace) -> int:
@@ -34,8 +35,8 @@ def run(args: argparse.Namespace) -> int:
     _require_usual_place(document)
     _require_all(args)
     wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
-    # The node with the lowest id is the first to store the new key and the last to delete its rotation state. So that node
-    # rejects a second, concurrent rotation, and an interrupted rotation can always be resumed there.
+    # The node with the lowest id stores the new key first, and deletes its rotation state last. This node can therefore
+    # reject a concurrent rotation, and it always has the state that is needed to resume an interrupted rotation.
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
 
     def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
@@ -58,8 +59,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _require_usual_place(document: Document) -> None:
-    """Raise RequestRefused if corosync.conf has an inline key or a custom key file, because a rotation
-    would not replace either."""
+    """Raise RequestRefused if corosync.conf specifies an inline key or a custom key file. A rotation cannot replace such
+    keys."""
     if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
         mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push`"
         raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
@@ -88,7 +89,7 @@ def _tell(node: NodeFacts, wanted: Pull) -> None:
 def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
     """Make corosync on all nodes read its key from `keyfile` (None: the default file).
 
-    Blocks until the probation of this change has ended, so that the change can no longer be rolled back.
+    Blocks until this change can no longer be rolled back.
     """
     document = founding.corosync_conf(args)
     if ring_key(document) is None:
@@ -100,14 +101,17 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
 
 
 def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
-    """Restore totem.miss_count_const to its value in `before`. The master lowers it for a key change (coroconf/rekey)."""
+    """Restore the value that totem.miss_count_const has in the document `before`.
+
+    The master lowers this value while the key is being changed (coroconf/rekey).
+    """
     document, value = founding.corosync_conf(args), before.get(rekey.MISS_COUNT)
     if document.get(rekey.MISS_COUNT) != value:
         _push(args, rekey.with_totem(document, rekey.MISS_COUNT, value))
 
 
 def _push(args: argparse.Namespace, document: Document) -> int:
-    """Apply `document` as the new corosync.conf on all nodes, and return the probation time of the change in ms.
+    """Apply `document` as the new corosync.conf on all nodes. Return the time in ms during which it can be rolled back.
 
     The time is 0 if the change cannot break the ring.
     """

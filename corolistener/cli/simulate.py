@@ -50,7 +50,7 @@ WORDS = {
 
 
 def arguments(parser: Parser) -> None:
-    """Add the arguments FILE, or --seed N [--nodes N] [--vms N] [--hours H]; [--redact|--no-redact] [--json]."""
+    """Add the arguments: a scenario FILE or --seed (with --nodes, --vms and --hours), and --redact, --no-redact and --json."""
     file = parser.add_argument(
         "file", metavar="FILE", nargs="?", help="scenario file: description, commands and expected output"
     )
@@ -226,7 +226,7 @@ def _seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _
 
 
 class _Seen:
-    """Prints the log entries, actions and faults of a simulation, and tracks its position so that nothing is printed twice."""
+    """Prints the log entries, actions and faults of a simulation. Remembers what it has printed, to avoid duplicates."""
 
     def __init__(self, teller: _Text) -> None:
         self.teller = teller

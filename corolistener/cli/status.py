@@ -115,13 +115,13 @@ def _version(status: dict[str, Any]) -> str:
 
 
 def _upgrade(level: int, nodes: list[int]) -> str:
-    """Return a sentence that names the members whose older version keeps the cluster at protocol level `level`."""
+    """Return a sentence that names the members with an older version. These members limit the protocol level to `level`."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
     return f"the cluster uses protocol level {level}, because {who} no higher one yet"
 
 
 def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the membership facts that `cman_tool status` showed."""
+    """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
     names, state = vm_words.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
@@ -187,9 +187,10 @@ def _ledger(ledger: dict[str, Any]) -> str:
 
 
 def _owed(debt: dict[str, Any], quorate: bool) -> str:
-    """Describe the VMs that a lost node may still run.
+    """Describe the VMs that may still be running on a lost node.
 
-    If the local node has no quorum, it is itself cut off, so the text describes the other node only as unreachable.
+    If the local node has no quorum, the local node may be the isolated one. The text then calls the other node unreachable
+    instead of gone.
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key
@@ -201,7 +202,7 @@ def _owed(debt: dict[str, Any], quorate: bool) -> str:
 
 
 def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the number of VMs by state, the reasons why VMs that should run do not run, and the nodes in maintenance."""
+    """Yield the status lines about VMs: the counts by state, the reasons why VMs are down, and the nodes in maintenance."""
     states = [f"{number} {state}" for state, number in sorted(vms["states"].items())]
     if states:
         yield "VMs", ", ".join(states)

@@ -91,7 +91,8 @@ class Stores:
     def here(self, question: Question, found: Found | None = None) -> Found:
         """Query this node's event store: first the local file, then the shared database if one is configured.
 
-        Events move from the file to the database, so the opposite order could miss an event that moves between the two reads.
+        The order matters, because events move from the file to the database. In the opposite order, an event that moved between
+        the two reads would be missed.
         """
         found = found or Found()
         for place in filter(None, self.place):

@@ -14,7 +14,7 @@ from corolistener.errors import RequestRefused
 
 
 def needed(found: Settings) -> list[Credentials]:
-    """Return the programs that use TLS with these settings."""
+    """Return the programs (libvirt, QEMU) that need TLS certificates with these settings."""
     vms = found.vms
     if vms.uri is None:
         return []

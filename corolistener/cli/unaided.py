@@ -28,8 +28,8 @@ UNKNOWN = (
     *("bad_messages", "ledger", "owed", "proven", "foreign", "unusable", "differences", "missing_links", "corosync_stopped"),
     *("rolled_back", "panic", "hook"),
 )
-"""All keys of a daemon's status, in order. A key stays null if corosync cannot provide its value. A test checks this list
-against a real status."""
+"""The keys of the daemon's status, in order. A value stays null if corosync cannot provide it. A test compares this list
+with a real status."""
 
 
 def status_from_corosync(why: str) -> Row:
@@ -74,7 +74,8 @@ def _state(quorum: Quorum) -> QuorumChanged:
 
 
 def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
-    """Return all nodes of the nodelist and all other members, sorted by id, with the keys of a status (cli/json_keys)."""
+    """Return the nodes of the nodelist and any other ring members, sorted by id, in the format of the status
+    (cli/json_keys)."""
     rows: dict[int, Row] = {}
     for place in itertools.count():
         entry = f"nodelist.node.{place}."

@@ -65,12 +65,12 @@ EX_USAGE, EX_CONFIG = 2, 78
 FULL = (errno.ENOSPC, errno.EDQUOT)
 PROGRAM = "corolistener"
 CONFIG = "--config"
-"""Unlike other options that take a value, --config may be repeated, because wrapper scripts prepend it to
-the user's arguments."""
+"""The --config option may be repeated, because wrapper scripts add it before the user's arguments. Other options with a
+value may be given only once."""
 
 
 class Parser(argparse.ArgumentParser):
-    """An ArgumentParser that reports an error in one line, and suggests the nearest known word."""
+    """An ArgumentParser that reports an error in one line, and suggests a similar valid word for a typo."""
 
     def __init__(self, prog: str, **options: Any) -> None:
         super().__init__(prog=prog, allow_abbrev=False, **options)
@@ -89,14 +89,14 @@ class Parser(argparse.ArgumentParser):
         sys.exit(EX_USAGE)
 
     def _dashed(self) -> str:
-        """Return a hint for a name that begins with a dash and was parsed as an option; "" if there is no such name."""
+        """Return a hint for the user if a name that begins with a dash was mistaken for an option; else ""."""
         known = self.options()
         names = (word for word in self._words if re.match("-[^0-9]", word) and word.partition("=")[0] not in known)
         name = next(names, "--")
         return f"; if {name!r} is a name, write -- before it, and options before that" if name != "--" else ""
 
     def parse_all(self, words: Sequence[str]) -> argparse.Namespace:
-        """Do the same as parse_args, but suggest a known option for an unknown one."""
+        """Like parse_args, but if an option is unknown, the error message suggests a similar option."""
         found, unknown = self.parse_known_args(words)
         args: argparse.Namespace = found
         given = Counter(word.partition("=")[0] for word in words[: words.index("--") if "--" in words else None])
@@ -225,9 +225,10 @@ def module_of(verb: str) -> ModuleType:
 
 @contextlib.contextmanager
 def interruptible() -> Iterator[None]:
-    """Let a verb clean up after Ctrl-C, which raises KeyboardInterrupt here. A second Ctrl-C ends the program at once.
+    """Make Ctrl-C raise KeyboardInterrupt, so that a verb can clean up. A second Ctrl-C ends the program at once.
 
-    Outside this context, the first Ctrl-C ends the program (__main__), because an exception during an import cannot be handled.
+    Outside this context manager, the first Ctrl-C ends the program (see __main__), because an exception during an import cannot
+    be handled.
     """
 
     def interrupt(*_: object) -> NoReturn:
@@ -239,7 +240,7 @@ def interruptible() -> Iterator[None]:
         return
 
     def ignored(lost: Any) -> None:
-        """End the program if Python discarded a KeyboardInterrupt because it was raised in a destructor or a callback."""
+        """End the program if Python has ignored a KeyboardInterrupt. Python ignores exceptions in destructors and callbacks."""
         if lost.exc_type is KeyboardInterrupt:
             signal.raise_signal(signal.SIGINT)
         sys.__unraisablehook__(lost)
@@ -254,7 +255,7 @@ def interruptible() -> Iterator[None]:
 
 
 def parser() -> Parser:
-    """Return the parser for the verb and the options before it."""
+    """Return the parser for the verb's name and the global options that precede it."""
     width = max(map(len, VERBS))
     verbs = "\n".join(f"  {verb:{width}}  {text}" for verb, text in VERBS.items())
     own = Parser(
@@ -274,7 +275,7 @@ def parser() -> Parser:
 
 
 def guarded(verb: Callable[[], int]) -> int:
-    """Run `verb` and return its exit status. Errors of this package are printed in one line."""
+    """Run `verb` and return its exit status. A CorolistenerError is printed as a one-line message."""
     try:
         try:
             return verb()

@@ -11,12 +11,12 @@ Frame = dict[str, Any]
 MOVES_MOST = 2
 """`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
-"""The wait fails once this many consecutive polls report that a VM cannot be started or moved.
+"""A wait fails after this number of consecutive polls have reported that a VM cannot be started or moved.
 
 One poll is not enough, because the master may still place the VM on another node.
 """
 OBSTACLES_MOST = 3
-"""Maximum number of VMs for which `drain` shows why they cannot move."""
+"""`drain` explains why VMs cannot move for at most this number of VMs."""
 UNBEGUN = 40
 """Number of polls to wait for a move to begin. After that, the move counts as failed."""
 
@@ -39,10 +39,10 @@ class Vm:
         raise NotImplementedError
 
     def hopeless(self, vm: Frame) -> Seen | None:
-        """Return a failure if the VM is not going to run, else None.
+        """Return a failure result if the VM is not going to run, else None.
 
-        The VM is not going to run if it is frozen, or if its node has given up on a start attempted after our request (that is,
-        in a newer generation than `before`).
+        That is the case if the VM is frozen, or if its node has stopped trying to start it. Only start attempts after our
+        request count: their generation is higher than the generation in `before`.
         """
         anew = vm["generation"] > self.before["generation"]
         self.given_up = self.given_up + 1 if vm["why"] == "given-up" and anew else 0
@@ -122,7 +122,7 @@ class Draining:
         return self._progress(daemon, left)
 
     def _progress(self, daemon: Client, left: list[dict[str, Any]]) -> Seen:
-        """Report the moves and obstacles of the remaining VMs. Give up if no VM can move in SURE consecutive polls."""
+        """Report which VMs are moving and which are blocked. Give up if no VM can move for `SURE` consecutive polls."""
         line = f"{len(left)} of {vm_words.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_words.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         failed = self._failures(left)

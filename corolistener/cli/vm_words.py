@@ -47,7 +47,7 @@ def state(vm: Frame) -> str:
 
 
 def refusals(found: Iterable[Frame]) -> str:
-    """Return the reason why no node can take a VM, in the order of `found`: the most frequent obstacle first."""
+    """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
     return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
 
@@ -63,7 +63,7 @@ PAUSES = {
 
 
 def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
-    """Yield a description of each problem of a VM, and of a move that is in progress."""
+    """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
     if pause := vm.get("pause"):  # an older daemon does not send this key
         yield f"suspended: {PAUSES.get(pause, pause)}"
     if vm["frozen"]:
@@ -82,7 +82,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
 
 
 def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
-    """Yield the VM's problems on single nodes: failures to run or to migrate, and surplus instances."""
+    """Yield the VM's problems on individual nodes: failures to run or to migrate, and unexpected instances."""
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
         yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
@@ -116,7 +116,7 @@ def owed(vm: Frame) -> str:
 
 
 def standing(vm: Frame, names: dict[int, str]) -> str:
-    """Return the state, node and problems of a VM, as one line of progress."""
+    """Return a progress line with the state, node and problems of a VM."""
     told = "; ".join(reasons(vm, names))
     return f"{vm['name']} is {state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
 

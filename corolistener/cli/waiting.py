@@ -32,7 +32,7 @@ Look = Callable[[Client], Seen]
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
     """Add the options --wait, --no-wait and --timeout.
 
-    `instead` lists arguments, such as --dry-run, that leave nothing to wait for and so cannot be combined with these options.
+    `instead` lists the arguments that conflict with these options, such as --dry-run, which starts no operation.
     """
     wait = parser.add_argument(
         "--wait", action="store_true", default=True, help="wait until the operation finishes (the default)"
@@ -118,7 +118,7 @@ class Progress:
         print(f"\r\033[K{line}" if self._terminal else line, end="" if self._terminal else "\n", flush=True)
 
     def end(self) -> None:
-        """End the present line, so that later output begins on a new line. May be called repeatedly."""
+        """End the current line, so that later output begins on a new line. Calling this again is harmless."""
         if self._terminal and self._last:
             print(flush=True)
         self._last = ""

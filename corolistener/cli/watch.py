@@ -31,7 +31,7 @@ CLEAR = "\033[H\033[J"
 
 
 def offer(parser: argparse.ArgumentParser, command: str) -> None:
-    """Add --watch to the parser of `command` and to the parsers of its subcommands, if they are in LISTINGS."""
+    """Add the option --watch to `command` and its subcommands. Only the commands in LISTINGS get the option."""
     if command in LISTINGS:
         parser.add_argument("--watch", action="store_true", help="refresh the output whenever it changes, until Ctrl-C")
     for action in parser._actions:

@@ -21,13 +21,13 @@ CAUSES = {
 """The text for each reason why a VM needed a new node (core/placement/choices)."""
 DECISIONS = ("vm-chosen", "vm-placed", "vm-moves")
 NEWEST = 200
-"""How many events of each store are searched for the last decision."""
+"""The maximum number of events to search in each store when looking for the last decision."""
 
 
 def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
-    """Return the most reliable record of the cluster's state at `time`, and a heading that names the node that recorded it.
+    """Return the most reliable record of the cluster's state at `time`, and a heading that names the recording node.
 
-    The other nodes are queried unless this node was running and quorate at that time. Raises RequestRefused if no node has a
+    If this node was down or had no quorum at that time, the other nodes are queried too. Raises RequestRefused if no node has a
     record.
     """
     question = At(time, storable(vm)[:255] if vm is not None else None)
@@ -44,16 +44,15 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
 
 
 def _worth(past: Past) -> tuple[object, ...]:
-    """Return a sort key that ranks records of the past by reliability. The record with the newest primary view ranks highest.
+    """Return a sort key that ranks past states by reliability. The state with the newest primary view ranks highest.
 
-    Quorum is deliberately ignored. If two nodes have the same view and only one recorded a loss of quorum, the other node may
-    have died before it could record the loss.
+    Quorum is deliberately ignored: a node that shows quorum may have died before it could record the loss of quorum.
     """
     return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
 
 def rule(code: str, joined: str) -> str:
-    """Return in words why the planner prefers a node."""
+    """Return a text that explains why the planner prefers a node."""
     return render.word(render.CHOICE, code) + (f" {joined}" if joined else "")
 
 
@@ -72,7 +71,7 @@ def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tupl
 
 
 def last_master(config: str | None, until: datetime | None, master: int | None) -> Iterator[str]:
-    """Yield a line that names the previous master and the time when this node saw `master` take over, if that is recorded."""
+    """Yield a line with the previous master and the time when `master` took over, if this node has recorded the change."""
     rows, names = _events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
@@ -81,7 +80,8 @@ def last_master(config: str | None, until: datetime | None, master: int | None) 
 
 
 def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
-    """Yield the decision that put a VM on its node. Only the master of that time has recorded this decision."""
+    """Yield lines that describe the decision that placed a VM on its node. Only the master that made the decision recorded
+    it."""
     found = _events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
     if found is None:
         return
@@ -104,7 +104,7 @@ def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any
 
 
 def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
-    """Yield the rule by which the node called `to` won, and the nodes that were excluded."""
+    """Yield lines that explain why the planner chose the node named `to`, and which nodes it excluded."""
     if "rule" in choice:
         sizes = f"it needs {vm_words.memory(int(choice['memory_mib']))}, {vm_words.memory(int(choice['left_mib']))} remained"
         yield f"  {to} won: {rule(choice['rule'], choice['joined'])}; {sizes}"
@@ -113,8 +113,8 @@ def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
 
 
 def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
-    """Yield lines that explain the node's most recent reset, from the reason that it saved beforehand (log
-    code `last-words`)."""
+    """Yield lines that explain the node's most recent reset. The node saved the reason before the reset (log code
+    `last-words`)."""
     rows, names = _events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
     if rows:
         yield from last_words(vm_words.called(names, node), rows[-1]["fields"])

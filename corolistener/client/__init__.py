@@ -1,7 +1,7 @@
-"""Membership, events and messages of the cluster, for programs on its nodes.
+"""A client library that gives programs on a node access to cluster membership, events and messages.
 
 The library talks to the local daemon. It is synchronous, starts no thread, and uses only the standard library.
-corolistener.client.aio is the same for asyncio. docs/client.md has the guarantees, the limits and more examples.
+corolistener.client.aio offers the same API for asyncio. docs/client.md describes guarantees and limits, and has more examples.
 
     from corolistener import client
 
@@ -15,7 +15,7 @@ Sessions
     connect() is for root and the users in `[control] group`. connect_admin() is for root. Both return a Client.
 
 Methods of a Client
-    questions        info, quorate, nodes, node, status
+    queries          info, quorate, nodes, node, status
     events           subscribe, events, next_event, reply_shutdown
     messages         bind, unbind, is_listening, listeners, send, flush, receive
     barriers         barrier
@@ -24,18 +24,18 @@ Methods of a Client
     quorum device    register_quorum_device, poll_quorum_device, unregister_quorum_device, quorum_device (all admin)
 
 Shutdown
-    A session that reads events votes when this node wants to leave. It must answer TryShutdown with reply_shutdown(), because
-    silence counts as no. A program that only watches calls subscribe(voter=False) first.
+    Before this node leaves the cluster, each session that reads events is asked to vote. The program must answer TryShutdown
+    with reply_shutdown(). A missing answer counts as a veto. To read events without voting, call subscribe(voter=False) first.
 
 Errors
-    RequestRefused   The daemon has refused. `code` is stable, the text is for people. The session continues.
+    RequestRefused   The daemon refused the request. `code` is stable, but the text may change. The session stays usable.
     ClientError      The session has ended, for example because the daemon restarts. Connect, subscribe and bind again.
 
 Units
-    Timeouts are seconds, and None waits without a limit. Results identify nodes by id; arguments also accept node names.
+    Timeouts are in seconds; None means no timeout. Results identify nodes by id; arguments also accept node names.
 
-Source
-    The services are those of libcman. Each method names its counterpart.
+libcman
+    The library offers the same services as libcman. Each method's documentation names the equivalent libcman function.
 """
 
 from corolistener.client.link import ClientError

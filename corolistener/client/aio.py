@@ -1,4 +1,4 @@
-"""The client for asyncio. It has the methods of corolistener.client.Client as coroutines, with the same results and errors.
+"""The asyncio client. It offers the methods of corolistener.client.Client as coroutines, with the same results and errors.
 
     from corolistener.client import aio
 
@@ -7,8 +7,8 @@
         async for event in cluster.events():
             print(event, await cluster.quorate())
 
-Several tasks may use one session, with at most 16 requests at a time. Cancelling a call loses no event and no message.
-A cancelled barrier() leaves the barrier; any other cancelled request may still take effect.
+Several tasks may use one session, with at most 16 requests at a time. No events or messages are lost when a call is
+cancelled. Cancelling barrier() withdraws this node from the barrier. Any other cancelled request may still take effect.
 """
 
 from __future__ import annotations

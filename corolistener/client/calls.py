@@ -37,13 +37,13 @@ def _ask(
     takes_s: float | None = 0,
     on_progress: Callable[[dict[str, Any]], None] | None = None,
 ) -> Steps[dict[str, Any]]:
-    """Send a request and return the answer. `takes_s` extends the session's timeout by that many seconds; None disables it."""
+    """Send a request and return the answer. `takes_s` seconds are added to the session's timeout; None means no timeout."""
     number = link.last_id = link.last_id + 1
     try:
         link.unsent += encode({"id": number, "verb": verb, "args": args})
     except FrameError as error:
         raise link.fail(str(error)) from None
-    if takes_s is not None and link.unflushed:  # the request is queued behind messages, which may wait for the ring
+    if takes_s is not None and link.unflushed:  # earlier messages may be waiting for the ring, and delay this request
         takes_s += RING_S
     frames = link.answers[number] = deque()
     try:
@@ -111,9 +111,10 @@ def node(self: Link, node: int | str | None = None) -> Steps[Node]:
 
 
 def subscribe(self: Link, voter: bool = True) -> Steps[None]:
-    """Ask for events from now on. Only the first call has an effect. In libcman: cman_start_notification.
+    """Subscribe to future events. Only the first call has an effect. In libcman: cman_start_notification.
 
-    A voter must answer each TryShutdown with reply_shutdown(): a missing answer keeps this node from leaving.
+    If `voter` is True, the program must answer each TryShutdown event with reply_shutdown(). Otherwise this node cannot leave
+    the cluster.
     """
     if not self.subscribed:
         yield from _ask(self, "subscribe", {"name": self.name, "voter": voter})
@@ -146,9 +147,10 @@ def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | N
 
 
 def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
-    """Answer a TryShutdown. The operator sees `reason`. Returns False if the vote is over or this session has already voted.
+    """Vote on a TryShutdown event. `reason` is shown to the operator.
 
-    Refusal: not-a-voter. In libcman: cman_replyto_shutdown.
+    Returns False if the vote is over or this session has already voted. Refusal: not-a-voter. In libcman:
+    cman_replyto_shutdown.
     """
     return bool((yield from _ask(self, "reply-shutdown", {"yes": bool(yes), "reason": reason}))["counted"])
 
@@ -222,7 +224,7 @@ def flush(self: Link) -> Steps[None]:
 
 
 def receive(self: Link, timeout: float | None = None) -> Steps[Message | None]:
-    """Return the next message for a port of this session, or None after `timeout` seconds. Events stay in their queue."""
+    """Return the next message for a port of this session, or None after `timeout` seconds. This does not consume events."""
     if not (yield from self.arrival(lambda: self.messages, timeout)):
         return None
     message = self.take(self.messages)
@@ -231,10 +233,11 @@ def receive(self: Link, timeout: float | None = None) -> Steps[Message | None]:
 
 
 def barrier(self: Link, name: str, count: int | None = None, timeout: float | None = None) -> Steps[list[int]]:
-    """Wait until programs on `count` members (default: all) wait at the barrier `name`. Returns the ids of these nodes.
+    """Wait until programs on `count` members (default: all) have reached the barrier `name`. Returns the ids of these nodes.
 
-    `timeout` is in seconds. A name has at most 64 bytes, and can be used again. In libcman: cman_barrier_wait.
-    Refusals: member-lost, timeout, address-in-use (a program on this node waits there), busy, disallowed, no-corosync.
+    `timeout` is in seconds. A name has at most 64 bytes, and can be reused. In libcman: cman_barrier_wait.
+    Refusals: member-lost, timeout, busy, disallowed, no-corosync, address-in-use (a program on this node is already waiting at
+    this barrier).
     """
     args = {"name": name, "count": count, "timeout_ms": None if timeout is None else round(timeout * 1000)}
     number = self.last_id + 1
@@ -246,9 +249,9 @@ def barrier(self: Link, name: str, count: int | None = None, timeout: float | No
 
 
 def close(self: Link) -> Steps[None]:
-    """End the session, which unbinds its ports. Calling close() again is harmless.
+    """End the session and unbind its ports. Calling close() again is harmless.
 
-    If messages were sent since the last flush(), this flushes first, and raises the errors of flush().
+    If messages were sent since the last flush(), close() calls flush() first, and can raise the same errors.
     """
     try:
         if self.unflushed:
@@ -261,9 +264,10 @@ def close(self: Link) -> Steps[None]:
 
 
 def register_quorum_device(self: Link, name: str, votes: int | None = None) -> Steps[None]:
-    """Admin: register this node's quorum device. All nodes must use the same name. The device votes only after a poll.
+    """Admin: register this node's quorum device. All nodes must use the same name.
 
-    corosync takes the votes from quorum.device.votes in corosync.conf; `votes` is checked against that.
+    The device's votes count only after poll_quorum_device() was called. `votes` must match quorum.device.votes in
+    corosync.conf, because corosync uses that value.
     Refusals: not-configured, bad-request, address-in-use, no-corosync. In libcman: cman_register_quorum_device.
     """
     yield from _ask(self, "quorum-device-register", {"name": name, "votes": votes}, RING_S)
@@ -309,26 +313,28 @@ def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
 
 
 def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) -> Steps[None]:
-    """Admin: end corosync on a node (id or name), which logs `reason`. This is not fencing. In libcman: cman_kill_node.
+    """Admin: terminate corosync on a node (id or name). That node logs `reason`. This does not fence the node.
 
     Refusals: no-such-node, no-corosync, unsafe (the cluster would lose quorum, and `forced` is not set).
+    In libcman: cman_kill_node.
     """
     yield from _ask(self, "kill", {"node": (yield from _id(self, node)), "reason": reason, "forced": forced}, RING_S)
 
 
 def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None]:
-    """Admin: ask the voters, then take this node out of the ring, like `corolistener leave`. In libcman: cman_shutdown.
+    """Admin: take this node out of the ring after a vote of the local programs, like `corolistener leave`.
 
-    `removed` also lowers the expected votes. `forced` overrules the voters. Refusals: vetoed, busy, unsafe, disallowed.
+    If `removed` is True, the expected votes are lowered too. If `forced` is True, vetoes are ignored.
+    Refusals: vetoed, busy, unsafe, disallowed. In libcman: cman_shutdown.
     """
     yield from _ask(self, "leave", {"removed": removed, "forced": forced}, None)
 
 
 def reload(self: Link) -> Steps[int]:
-    """Admin: give this node's corosync.conf to all members, like `corolistener version -r`. Returns its version.
+    """Admin: distribute this node's corosync.conf to all members, like `corolistener version -r`. Returns the file's version.
 
-    Refusals: not-newer (config_version is too low), and the refusals of a change of corosync.conf. In libcman:
-    cman_set_version.
+    Refusals: not-newer (config_version is too low), and the refusals of any change to corosync.conf.
+    In libcman: cman_set_version.
     """
     return int((yield from _ask(self, "reload", {}, None))["version"])
 

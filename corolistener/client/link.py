@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     Steps = Generator[float | None, None, T]
 
 SILENCE_S = 5.0
-"""Default timeout in seconds: a daemon that does not answer for this long counts as stuck."""
+"""The default timeout in seconds. If the daemon does not answer within this time, it is considered stuck."""
 AGAIN_S = 0.01
 """Seconds between two attempts to connect while the daemon's queue of connections is full."""
 READ, READS = 1 << 16, 16
 KEPT_MOST, KEPT_COST = 256 << 20, 400
-"""The limit in bytes for queued events and messages, and the overhead in bytes that is counted for each of them."""
+"""The maximum total size in bytes of the queued events and messages, and the overhead in bytes that is added per entry."""
 
 
 class ClientError(CorolistenerError):
@@ -57,10 +57,11 @@ class Link:
         self.unsent = bytearray()
         self.last_id = 0
         self.answers: dict[int, deque[dict[str, Any]]] = {}
-        """The received frames of each request in flight."""
+        """The frames received so far for each pending request, by request id."""
         self.events: deque[tuple[int, Event]] = deque()
         self.messages: deque[tuple[int, Event]] = deque()
-        """Entries of `events` and `messages` include their frame number, which orders them across both queues."""
+        """Each entry of `events` and `messages` includes its frame number, so that both queues can be read in order of
+        arrival."""
         self.subscribed = self.unflushed = self.refused = False
         self.failure = ""
         self._decoder = Decoder()
@@ -89,7 +90,7 @@ class Link:
         self._exchange()
 
     def until(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
-        """Read and write until `condition` holds; False after `timeout_s` seconds. Raises ClientError."""
+        """Read and write until `condition` is true. Return False after `timeout_s` seconds. Raises ClientError."""
         end = None if timeout_s is None else time.monotonic() + timeout_s
         while not condition():
             self._exchange()
@@ -112,7 +113,7 @@ class Link:
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
         """Like until(), but if the timeout expires in the middle of a frame, also wait for the rest of that frame.
 
-        The partial frame has made fileno() readable, so the caller expects an event.
+        The caller expects an event in this case, because the first part of the frame made fileno() readable.
         """
         if not (yield from self.until(condition, timeout_s)) and self._decoder.held:
             begun = self._frames
@@ -189,7 +190,8 @@ class Link:
         return event
 
     def fileno(self) -> int:
-        """Return an epoll descriptor. It watches the socket, and an eventfd that signals events that are already queued."""
+        """Return an epoll descriptor that watches the socket and an eventfd. The eventfd is readable while events are
+        queued."""
         if self._selectable is None:
             if self.failure:
                 raise ClientError(self.failure)

@@ -1,4 +1,4 @@
-"""The records that the library returns. `vars(record)` is a dict. A newer daemon may add attributes, and kinds of events."""
+"""The records that the library returns. `vars(record)` is a dict. A newer daemon may add attributes and event kinds."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ class Info(SimpleNamespace):
     member, state    whether this node is a member, and its state as in `Node`
     quorate          whether this node has quorum
     members          the number of members
-    votes            the votes that are present; `node_votes`: those of this node
-    expected, quorum the votes of the whole cluster, and the votes that quorum needs
-    config_version   the version of corosync.conf; `protocol` and `version`: those of corolistener
-    master           a node id, or None
+    votes            the number of votes present; `node_votes` is the number of this node's votes
+    expected, quorum the total votes of the cluster, and the votes required for quorum
+    config_version   the version of corosync.conf; `protocol` and `version` describe corolistener
+    master           the id of the master, or None
     flags            some of "two_node", "disallowed", "shutdown", "panic"
-    disallowed       node ids
+    disallowed       the ids of the disallowed nodes
     """
 
     cluster: str
@@ -44,7 +44,7 @@ class Node(SimpleNamespace):
     """A node, or the quorum device (id 0). It has `id`, `name`, `addresses`, `votes`, `expected`, `priority`, and:
 
     state            "joining", "member", "dead", "leaving" or "disallowed"
-    incarnation      the generation in which it joined; 0 if it was never seen
+    incarnation      the sequence number of the ring in which the node joined; 0 if it was never seen
     joined           when it joined, in seconds since 1970, or None
     leave_reason     why it left, or None
     role             "master", "slave", "none" or "device"
@@ -79,13 +79,13 @@ class QuorumDevice(SimpleNamespace):
 
 
 class Event(SimpleNamespace):
-    """A notification that the daemon sends without a request. Compare `kind`, or use `match` with the subclasses."""
+    """A notification that the daemon sends without a request. To tell events apart, check `kind` or the subclass."""
 
     kind: str
 
 
 class Message(Event):
-    """Kind "MESSAGE": the bytes `data` for `port`, from a program of the user `uid` on `node`."""
+    """Kind "MESSAGE": a program on `node`, running as user `uid`, has sent the bytes `data` to `port`."""
 
     kind = "MESSAGE"
     port: int
@@ -95,7 +95,7 @@ class Message(Event):
 
 
 class StateChange(Event):
-    """Kind "STATECHANGE": `quorate`, the ring (`generation`) or the `members` have changed.
+    """Kind "STATECHANGE": the quorum state (`quorate`), the ring (`generation`) or the membership has changed.
 
     `members`, `joined`, `left` and `disallowed` are lists of node ids. A disallowed node is not in `members`.
     """
@@ -174,7 +174,7 @@ class SendRefused(Event):
 
 
 class Slow(Event):
-    """Kind "SLOW": this program reads too slowly. Its backlog has reached half the limit at which the daemon ends the
+    """Kind "SLOW": this program reads too slowly. Its backlog has reached half the limit. At the limit, the daemon ends the
     session."""
 
     kind = "SLOW"

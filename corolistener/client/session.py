@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     P = ParamSpec("P")
 
 POLL_MOST_S = 86_400
-"""The longest timeout for one call of poll(), which refuses very large values. A longer wait uses several calls."""
+"""The maximum timeout for one poll() call, because poll() rejects very large values. A longer wait uses several calls."""
 
 
 def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
@@ -114,9 +114,9 @@ class Client:
     close = _blocking(calls.close)
 
     def events(self, timeout: float | None = None, messages: bool = False) -> Iterator[Event]:
-        """Return an iterator over next_event(). If `timeout` is set, iteration stops after that many seconds without an event.
+        """Return an iterator that calls next_event(). It stops if no event arrives for `timeout` seconds (default: no limit).
 
-        Subscribes as a voter, unless subscribe() was called. The body of the loop may call every method.
+        Subscribes as a voter, unless subscribe() was called. The loop body may call any method of the client.
         """
         self.subscribe()
         return iter(lambda: self.next_event(timeout, messages), None)
