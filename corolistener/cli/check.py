@@ -112,7 +112,7 @@ def _last_good(config: str | None) -> Iterator[Finding]:
     how = (
         "runs with the last good settings"
         if unusable
-        else "has not read the file yet; a restart will use the last good settings"
+        else "has not reloaded the file yet; after a restart it will use the last good settings"
     )
     yield Finding(WARNING, "daemon", f"it {how}")
 
@@ -179,7 +179,7 @@ def _startable(found: Found) -> Iterator[Finding]:
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
     if why := objection(found.document.to_bytes()):
-        yield Finding(ERROR, "corosync.conf", f"corosync would not start with it: {why}", found.document.path)
+        yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
 
 
 def _address(found: Found) -> Iterator[Finding]:
@@ -350,7 +350,7 @@ def _daemon(found: Found) -> Iterator[Finding]:
     if status.get("panic"):
         yield Finding(ERROR, "daemon", render.panic(status["panic"]))
     if status["mode"] == "broken":
-        yield Finding(ERROR, "daemon", "it has stopped deciding because an invariant was violated; see its log")
+        yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
     else:
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
     if status.get("unusable"):

@@ -150,11 +150,11 @@ def times(found: Found) -> Iterator[Finding]:
     least = settings.least_lease_ms(token, consensus)
     chosen = f"{timing.lease_ms} ms ({terms})" if timing.lease_ms == least else f"{timing.lease_ms} ms, at least {least}"
     yield Finding(OK, "lease", chosen)
-    text = f"a lost master has stopped the service after {timing.holder_deadline_ms} ms"
+    text = f"a lost master stops the service within {timing.holder_deadline_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
     deadline = timing.holder_deadline_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
-    yield Finding(OK, "lease", f"an armed watchdog would have reset it after {deadline} ms ({terms})")
+    yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
         yield Finding(OK, "lease", _outage(settings))
 
@@ -165,7 +165,7 @@ def _outage(settings: Settings) -> str:
     terms = {"grace": fencing.grace_ms, "margin": fencing.margin_ms}
     if ProofKind.SUSPEND not in fencing.proofs:
         if ProofKind.WATCHDOG not in fencing.proofs or fencing.watchdog == "off":
-            return "after an outage of the whole network, VMs continue without a reboot, however long it lasted"
+            return "VMs continue without a reboot after a network outage of any length"
         terms = {"grace": fencing.grace_ms, "watchdog": fencing.watchdog_timeout_ms, "margin": fencing.margin_ms}
     shown = " + ".join(f"{name} {ms}" for name, ms in terms.items())
     return f"after an outage of the whole network of more than {sum(terms.values()) / 1000:g} s, all VMs are rebooted ({shown})"
@@ -212,7 +212,7 @@ def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Fin
     open_faults = [name for name, since in MENDED.items() if version < since and name not in changes]
     if not open_faults:
         return Finding(OK, "corosync version", f"{shown}, no known remote vulnerabilities")
-    who = "a node with the ring's key" if authentic else "every host that reaches the ring"
+    who = "a node with the ring's key" if authentic else "any host on the ring's network"
     text = f"{shown}: found no fix for {', '.join(open_faults)}, so {who} can crash corosync"
     return Finding(WARNING if authentic else ERROR, "corosync version", f"{text}: install your distribution's update, or 3.2.0")
 
@@ -232,7 +232,7 @@ def _changes() -> str:
 def names(found: Found) -> Iterator[Finding]:
     """Check that the host names of nodes and fence devices resolve without DNS, because the name server may itself be a VM."""
     nodes = [address for node in found.facts.nodes for address in node.addresses] if found.facts is not None else []
-    wanted = {"corosync can neither start nor load a change": nodes, "their nodes cannot be fenced": _devices(found)}
+    wanted = {"corosync cannot start or reload its configuration": nodes, "their nodes cannot be fenced": _devices(found)}
     known = _local_names()
     remote = {so: sorted({name for name in listed if not address_of(name)} - known) for so, listed in wanted.items()}
     lost = set(unresolved([name for listed in remote.values() for name in listed], PATIENCE_S))

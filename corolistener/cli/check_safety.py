@@ -62,7 +62,7 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
             yield (
                 WARNING,
                 state,
-                f"other users can read this directory (mode {mode:04o}), until the daemon starts again: {mend}",
+                f"other users can read this directory (mode {mode:04o}); restart the daemon, or run: {mend}",
             )
     try:
         places.require_run(run)
@@ -82,7 +82,7 @@ def _ring(settings: Settings, document: Document) -> Iterator[Said]:
     cipher, digest = crypto(document)
     level, crossing = ERROR, "console passwords of VMs are sent over the ring"
     if settings.vms.uri is None:
-        level, crossing = WARNING, "every host that reaches it can stop the cluster"
+        level, crossing = WARNING, "any host on its network can stop the cluster"
     if transport != "knet":
         yield level, "ring", f"transport {transport} cannot encrypt, and {crossing}: write transport: knet", path
     elif cipher == "none" or digest == "none":
@@ -98,7 +98,7 @@ def _ring(settings: Settings, document: Document) -> Iterator[Said]:
 def _migration(settings: Settings) -> Iterator[Said]:
     """Check that the memory of a VM is encrypted during a migration."""
     if not settings.vms.migrate_tls:
-        yield WARNING, "migration", "migrate_tls is off: the memory of VMs crosses the network in clear", settings.path
+        yield WARNING, "migration", "migrate_tls is off: the memory of VMs crosses the network unencrypted", settings.path
         return
     if not str(settings.vms.uri).startswith("qemu"):
         return

@@ -62,7 +62,7 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
     if os.path.isdir(path):
         yield Finding(OK, "vms", "the shared storage directory exists", path)
     else:
-        yield Finding(WARNING, "vms", "no such directory: VMs on it do not start here", path)
+        yield Finding(WARNING, "vms", "no such directory: VMs that are stored in it cannot start on this node", path)
 
 
 def needs(found: Found) -> Iterator[Finding]:
@@ -145,7 +145,7 @@ def _believed(found: Found) -> Iterator[Finding]:
                 level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
             yield Finding(level, "vms", f"{weak}, {so}", device)
     elif fencing.watchdog == "required":
-        yield Finding(ERROR, "vms", "a watchdog is required and there is none: this node is given no VMs", device)
+        yield Finding(ERROR, "vms", "a watchdog is required but missing, so this node gets no VMs", device)
     else:
         text = "no watchdog: if this node is lost, a fence agent or an operator must confirm that it is off"
         yield Finding(WARNING, "vms", text, device)

@@ -41,11 +41,13 @@ def arguments(parser: Parser) -> None:
     pull = verbs.add_parser("pull", help="fetch the newest file from the other nodes, before corosync starts")
     pull.add_argument("--from", dest="source", metavar="ADDRESS", default="", help="ask only this node")
     token = pull.add_mutually_exclusive_group()
-    token.add_argument("--token", default="", help="also fetch the key; - prompts for the token from `corolistener node add`")
+    token.add_argument(
+        "--token", default="", help="also fetch the key; give - to be prompted for the token from `corolistener node add`"
+    )
     token.add_argument("--token-file", metavar="FILE", help=TOKEN_FILE)
     pull.add_argument("--force", action="store_true", help="with --from: accept a file that is older or from another cluster")
     pull.add_argument(
-        "--settings", action="store_true", help="with --from: replace this node's settings with those of that node"
+        "--settings", action="store_true", help="with --from: replace the local settings with the other node's settings"
     )
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
@@ -60,7 +62,7 @@ def arguments(parser: Parser) -> None:
 
 def _version(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
-        raise argparse.ArgumentTypeError(f"{text!r} is no version: `corolistener config log` lists them")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a version: `corolistener config log` lists them")
     return int(text)
 
 
@@ -179,7 +181,7 @@ def _pull(args: argparse.Namespace) -> int:
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
     found = pull(wanted)
     if args.token not in ("", "-"):
-        complain("others can see a token on the command line in the list of processes: give --token - or --token-file FILE")
+        complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
     return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
 

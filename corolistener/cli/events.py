@@ -33,7 +33,7 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("--since", metavar="TIME", type=moment, help=f"events since this time: {TIME}")
     parser.add_argument("--until", metavar="TIME", type=moment, help="events before this time")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
-    parser.add_argument("--node", metavar="NODE", help="events of this node or about it: id or name")
+    parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
     parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
     parser.add_argument("--details", action="store_true", help="also show each action with its reason, and each state change")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")

@@ -12,7 +12,7 @@ from corolistener.ids import NodeId
 def arguments(parser: Parser) -> None:
     """Add the arguments NODE, --confirm, --test."""
     one = parser.add_mutually_exclusive_group(required=True)
-    one.add_argument("node", metavar="NODE", nargs="?", help="id or name of a lost node: its fence agents switch it off now")
+    one.add_argument("node", metavar="NODE", nargs="?", help="id or name of the lost node to switch off with its fence agents")
     confirm = one.add_argument(
         "--confirm", metavar="NODE", help="confirm that this node is off or runs no VM; check that first"
     )
@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
 def _confirm(args: argparse.Namespace, node: int) -> int:
     answer = ask.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:
-        print(f"node {node} is taken to run nothing")
+        print(f"node {node} is confirmed to run no VMs")
     else:
         print(f"confirmation for node {node} accepted; it takes effect once a quorum with a master has stored it")
         if answer.get("wait_ms"):

@@ -72,7 +72,7 @@ def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | 
         return text
     if values and path.read_bytes() != text:
         options = ", ".join(f"[{table}] {key}" for table, key in values)
-        raise RequestRefused("exists", f"{path} exists and is kept: set {options} there, or move it away")
+        raise RequestRefused("exists", f"{path} already exists and is not overwritten: set {options} there, or move it away")
     return None
 
 
@@ -122,7 +122,7 @@ def cluster_here(conf: Path) -> Facts | None:
     except MissingError:
         return None
     except ConfigError as error:
-        mend = "correct it, or move it away if this machine is in no cluster"
+        mend = "correct it, or move it away if this machine is not in a cluster"
         raise ConfigError(error.path, error.line, f"{error.why}; {mend}", error.text) from None
     return None if is_distributions(facts) else facts
 
@@ -349,15 +349,17 @@ def tell_join(args: argparse.Namespace) -> None:
 def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
     """Return this node's startup progress, derived from the daemon's status."""
     if (status["cluster"], status["node"]["id"]) != (cluster, me):
-        return Seen(f"corosync and corolistener run with an earlier corosync.conf{_by_hand('restart corosync')}")
+        return Seen(f"corosync and corolistener still run with an earlier corosync.conf{_by_hand('restart corosync')}")
     members = [node["id"] for node in status["nodes"] if node["member"]]
     if not status["quorate"] or me not in members or (others and len(members) < 2):
-        return Seen(f"node {me} runs, and is not connected to a quorum yet")
+        return Seen(f"node {me} is running, but has no quorum yet")
     if status["master"] is None or (status["master"] == me and not status["acting"]):
         return Seen(f"node {me} is a member, and there is no master yet")
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
         each = different[0]
-        return Seen(f"a member, but {each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here")
+        return Seen(
+            f"this node is a member, but {each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here"
+        )
     equal, noun = (" with equal settings", "nodes") if len(members) > 1 else ("", "node")
     shown = f"{noun} {', '.join(map(str, members))}"
     return Seen(f"node {me} is a member of cluster {cluster}{equal}: {shown}; master is node {status['master']}", 0)

@@ -151,7 +151,9 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     me, master, ring = nodes.get(status.get("node", {}).get("id")), nodes.get(status.get("master", 0)), status.get("ring")
     if verb in COPYING:
         if not args.dry_run and (master in (None, me) or not status["quorate"]):
-            raise RequestRefused("unsafe", f"`database {verb}` would stop a primary: it is only for a slave with quorum")
+            raise RequestRefused(
+                "unsafe", f"`database {verb}` would stop a primary database: run it only on a slave that has quorum"
+            )
         return _copy_facts(settings, me, master)
     if verb == "promote":
         return {"replicas": _replicas(cluster.nodes, me, status)}

@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
         look_for_rivals()
         _refuse_vms(found)
     plan = [*(_plan(args, found) if status is None else ()), *_later(conf, facts, changes)]
-    if not founding.confirmed(args, plan or ["nothing: corolistener runs here, and corosync.conf needs no change"]):
+    if not founding.confirmed(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
         return 0 if args.dry_run else 1
     if status is None:
         new = (founding.settings_file(args), Path(found.cluster.key_file))
@@ -65,7 +65,7 @@ def look_for_rivals() -> None:
         raise RequestRefused("other-manager", str(rival))
     for address, resource in addresses().items():
         mend = f"delete its resource {resource} before you make it the cloud IP"
-        complain(f"Pacemaker holds {address}, and goes on doing so: {mend}")
+        complain(f"Pacemaker holds {address} and will keep it: {mend}")
 
 
 def arrived(status: dict[str, Any], others: bool) -> Seen:
@@ -75,7 +75,7 @@ def arrived(status: dict[str, Any], others: bool) -> Seen:
     """
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
-        return Seen(f"corolistener runs on node {me}, and has not found the others yet")
+        return Seen(f"corolistener runs on node {me}, but has not found the other nodes yet")
     return Seen(f"corolistener runs on {len(members)} of {len(status['nodes'])} nodes", 0)
 
 

@@ -95,11 +95,11 @@ def _heading(incident: Incident) -> Frame:
 def _report(stores: Stores, incident: Incident, following: Incident | None) -> Frame:
     found = stores.everywhere(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
     steps = timeline(incident, found.events.values(), following)
-    missing = _silent(found) + [f"{who}: some events are left out; `corolistener events` has all" for who in found.shortened]
+    missing = _silent(found) + [
+        f"{who}: some events are left out; `corolistener events` shows all of them" for who in found.shortened
+    ]
     for node in sorted(set(incident.lost) - {each["node"] for each in (*incident.losses, *incident.words)}):
-        missing.append(
-            f"there is no record of {vm_words.called(stores.names, node)} about its own failure, so its cause is not known"
-        )
+        missing.append(f"{vm_words.called(stores.names, node)} has no record of its own failure, so the cause is not known")
     return {
         **_heading(incident),
         "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],

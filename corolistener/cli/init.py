@@ -163,7 +163,8 @@ def _ring(text: str) -> tuple[str, ...]:
         if not found[name] & own:
             here = ", ".join(sorted(str(each) for each in own if not (each.is_loopback or each.is_link_local)))
             raise RequestRefused(
-                "bad-address", f"{name!r} is {shown}, which this machine does not have; it has {here or 'none'}"
+                "bad-address",
+                f"{name!r} is {shown}, which is not an address of this machine; its addresses are {here or 'none'}",
             )
         if any(is_loopback(str(each)) for each in found[name]):
             raise RequestRefused("bad-address", f"{name!r} is {shown}, which other nodes cannot reach: give --address")

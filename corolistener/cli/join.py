@@ -20,7 +20,7 @@ from corolistener.wire.pull import token_of
 
 ASK_S = ADMIT_S + 10
 """Timeout of the join request in seconds. It includes time for queueing, because concurrent joins are processed one by one."""
-LISTED = "the member may have added this machine to the nodelist: `corolistener node remove {}` there removes it"
+LISTED = "the member may have added this machine to the nodelist: to undo that, run `corolistener node remove {}` on the member"
 
 
 def arguments(parser: Parser) -> None:
@@ -127,7 +127,7 @@ def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
 
 def _again(args: argparse.Namespace, present: Facts) -> int:
     """Handle a machine that already has the cluster's files: start the stopped units, and wait until the node is a member."""
-    print(f"this machine has the files of cluster {present.cluster_name} already: none is changed")
+    print(f"this machine already has the files of cluster {present.cluster_name}: no file is changed")
     if args.dry_run:
         return 0
     if units.systemd():

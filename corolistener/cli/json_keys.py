@@ -35,9 +35,7 @@ STATUS: Keys = {
     "acting": Key("boolean", "Whether this node acts as master: it is elected and has a lease."),
     "quorate": Key("boolean", "Whether this part of the cluster has a quorum."),
     "ring": Key("string or null", "Id of corosync's ring, for example 1.8. Null without a ring."),
-    "epoch": Key(
-        "string or null", "Position of the last primary view in the history of the cluster. Null before the first one."
-    ),
+    "epoch": Key("string or null", "Version number of the last quorate membership (primary view). Null if there was none yet."),
     "master": Key("number or null", "Id of the master. Null if there is none."),
     "waits_for": Key("array of number", "Former masters that may still run the service. This master waits for them."),
     "lease": Key("object", "The lease of this node."),
@@ -69,7 +67,8 @@ STATUS: Keys = {
     "address.device": Key("string", "The network device for the cloud IP."),
     "address.state": Key("string", "Whether this node holds the cloud IP.", render.STATE),
     "address.appeared": Key(
-        "array of object", "Devices to which other programs added the cloud IP in the last 24 hours. The daemon removed it."
+        "array of object",
+        "Devices from which the daemon removed the cloud IP in the last 24 hours, after another program added it.",
     ),
     "address.appeared[].device": Key("string", "The network device."),
     "address.appeared[].times": Key("number", "How many times the cloud IP was added."),
@@ -83,12 +82,12 @@ STATUS: Keys = {
     "ledger": Key("object", "This node's replica of the ledger."),
     "ledger.version": Key("string", "Version of the ledger, for example 8.1.3."),
     "ledger.stored": Key("string", "The version on this node's disk, which survives a loss of power."),
-    "ledger.open": Key("boolean", "Whether the members agree on the ledger. Until then it cannot change."),
+    "ledger.open": Key("boolean", "Whether the members agree on the ledger. It can change only if they do."),
     "ledger.committed": Key("boolean", "Whether a majority has this version on disk."),
     "ledger.placements": Key("number", "Number of VM placements in the ledger."),
-    "ledger.doubt": Key("string or null", "Why this replica may lack committed changes. Null if it has all of them."),
-    "ledger.waits": Key("string or null", "Why the members must not open the ledger now. Null if nothing prevents it."),
-    "ledger.owner": Key("string or null", "Id of the cluster that the ledger belongs to. Null before its first term."),
+    "ledger.doubt": Key("string or null", "Why this node's ledger may lack committed changes. Null if it is complete."),
+    "ledger.waits": Key("string or null", "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."),
+    "ledger.owner": Key("string or null", "Id of the cluster that the ledger belongs to. Null if it was never opened."),
     "owed": Key("array of object", "Lost nodes that may still run VMs."),
     "owed[].node": Key("number", "Id of the lost node."),
     "owed[].vms": Key("number", "Number of VMs on the lost node that should be running."),
@@ -101,14 +100,14 @@ STATUS: Keys = {
     "foreign": Key(
         "string or null", "Why the running corosync does not match corosync.conf, and what to do. Null if it matches."
     ),
-    "unusable": Key("string or null", "Why the settings file cannot be used. The last good settings are in use then."),
+    "unusable": Key("string or null", "Why the settings file cannot be used. The daemon then uses the last good settings."),
     "hook": Key(
         "string or null",
         "called: libvirt calls our hook. silent: libvirt started a VM without calling the hook. Null: not known yet.",
     ),
     "differences": Key("array of object", "Settings of other members that differ from this node's and should be equal."),
     "differences[].node": Key("number", "Id of the other member."),
-    "differences[].setting": Key("string", "Table and key of the setting, or version for the version of the program."),
+    "differences[].setting": Key("string", "Table and key of the setting, or `version` if the program versions differ."),
     "differences[].here": Key("string", "The setting's value on this node, or `default` if it is not set."),
     "differences[].there": Key("string", "The setting's value on the other member, or `default` if it is not set."),
     "missing_links": Key(
@@ -133,14 +132,12 @@ NODE: Keys = {
     "takes": Key("boolean", "Whether the node accepts VMs."),
     "why": Key("string", "Why the node accepts no VMs, or an empty string.", render.CLOSED),
     "memory_mib": Key("number or null", "Memory of the node, in MiB. This key and the next six are null if unknown."),
-    "reserved_percent": Key("number or null", "Percentage of memory that is not available to VMs."),
-    "free_mib": Key(
-        "number or null", "Memory that is free for more VMs, in MiB. It is negative if VMs have more than allowed."
-    ),
+    "reserved_percent": Key("number or null", "Percentage of memory that is reserved for the node itself."),
+    "free_mib": Key("number or null", "Memory that is free for more VMs, in MiB. Negative if the node is overcommitted."),
     "cpus": Key("number or null", "Number of CPUs."),
-    "limit": Key("number or null", "The maximum number of VMs. Also null if there is no limit."),
+    "limit": Key("number or null", "The maximum number of VMs. Null if unknown or unlimited."),
     "storages": Key("array of string or null", "The storage that the node can access."),
-    "lacks": Key("array of string or null", "What VMs need and the node does not have, for example: bridge vmbr1."),
+    "lacks": Key("array of string or null", "VM requirements that the node does not meet, for example: bridge vmbr1."),
     "blocked": Key("array of string", "VMs that cannot start on the node, because a different VM there has the same name."),
     "vms": Key("number", "Number of VMs that should run on the node. A moving VM counts on both nodes."),
     "maintenance": Key("object or null", "Maintenance details. Null if the node is not in maintenance."),
@@ -165,18 +162,18 @@ VM: Keys = {
     "to": Key("number or null", "Id of the node that the VM is moving to. Null if the VM is not moving."),
     "live": Key("boolean", "True: the VM moves by live migration. False: it is shut down and started on the target node."),
     "on": Key("boolean", "Whether the VM should run."),
-    "state": Key("string", "running, suspended, starting, none (no instance), in-doubt, or lost (with its node)."),
-    "pause": Key("string", "Why the VM is suspended, if that is known, or an empty string.", vm_words.PAUSES),
+    "state": Key("string", "running, suspended, starting, none (no instance), in-doubt, or lost (its node is lost)."),
+    "pause": Key("string", "Why the VM is suspended. Empty if it is not, or the reason is unknown.", vm_words.PAUSES),
     "frozen": Key("string", "Why the cluster makes no decisions about the VM, or an empty string."),
-    "owed": Key("boolean", "Whether the VM should run, and no node is starting it."),
+    "owed": Key("boolean", "True if the VM should be running, but no node is starting it."),
     "why": Key(
         "string",
         "Why the VM is not being started, if `owed` is true. Otherwise an empty string.",
         {code: words for code, words in render.OWED.items() if code not in _NOT_OF_ONE_VM},
     ),
-    "refusals": Key("array of refusal", "With the reason no-room: why no node can take the VM."),
+    "refusals": Key("array of refusal", "If the reason is no-room: why no node can take the VM."),
     "agent_said": Key(
-        "string", "With the reason no-proof: why a fence agent could not switch the node off, or an empty string."
+        "string", "If the reason is no-proof: why a fence agent could not switch the node off, or an empty string."
     ),
     "generation": Key("number", "Increases whenever the VM is started on another node."),
     "priority": Key("number", "VMs with a higher priority are placed first."),
@@ -188,12 +185,12 @@ VM: Keys = {
     "together": Key("array of string", "Groups whose VMs must be on the same node."),
     "apart": Key("array of string", "Groups whose VMs must be on different nodes."),
     "nodes": Key("array of number or null", "Ids of the nodes where the VM may run. Null for any node."),
-    "definition": Key("string", "SHA-256 of the definition that other nodes start the VM from, or an empty string."),
+    "definition": Key("string", "SHA-256 of the VM definition that other nodes would use, or an empty string."),
     "unkept": Key(
         "string", "Why the VM's definition cannot be stored (no other node can then start the VM), or an empty string."
     ),
     "bound": Key("string", "The requirement that prevents all other nodes from starting the VM, or an empty string."),
-    "lacks": Key("array of object", "Other nodes that could not start the VM, because they lack something."),
+    "lacks": Key("array of object", "Other nodes that could not start the VM, because of an unmet requirement."),
     "lacks[].node": Key("number", "Id of the node."),
     "lacks[].need": Key("string", "What the node lacks, for example: bridge vmbr1."),
     "unmanaged": Key("string", "Why the VM no longer qualifies for management on its node, or an empty string."),
@@ -214,16 +211,16 @@ VM: Keys = {
 }
 
 INCIDENT: Keys = {
-    "id": Key("string", "Id of the incident: the epoch of the last primary view before it."),
+    "id": Key("string", "Id of the incident. It is the cluster's last `epoch` before the failure."),
     "began": Key("string", "Time of the last sign of life before the failure, in UTC (ISO 8601)."),
     "ms": Key("number or null", "Duration of the incident in milliseconds. Null if no end is recorded."),
     "lost": Key("array of number", "Ids of the lost nodes."),
-    "quorum_kept": Key("boolean", "Whether one of the nodes that answered kept its lease."),
+    "quorum_kept": Key("boolean", "Whether at least one responding node kept its lease during the incident."),
 }
 REPORT: Keys = {
     **INCIDENT,
     "summary": Key("array of object", "The main events of the incident."),
-    "summary[].ms": Key("number", "Milliseconds after the last sign of life, like all times below."),
+    "summary[].ms": Key("number", "Time in ms after the last sign of life. All times below use this origin."),
     "summary[].text": Key("string", "Human-readable description of the event."),
     "vms": Key("array of object", "The VMs that did not run for some time."),
     "vms[].vm": Key("string", "Name of the VM."),
@@ -231,10 +228,10 @@ REPORT: Keys = {
     "vms[].node": Key("number or null", "Id of the VM's node after the incident."),
     "vms[].down_ms": Key("number", "When the VM stopped."),
     "vms[].up_ms": Key("number or null", "When the VM was running again, or no longer needed to run."),
-    "vms[].exact": Key("boolean", "Whether the VM's nodes logged both times. If false, the downtime is an upper bound."),
+    "vms[].exact": Key("boolean", "Whether the stop and the restart were both logged. If not, the downtime is an upper bound."),
     "vms[].state": Key("string", "State of the VM after the incident: running, suspended, off, forgotten or lost."),
     "vms[].why": Key("string", "Why no node could take the VM, or an empty string."),
-    "last_words": Key("array of value", "One item per node that logged last-words: node, and the fields of that log entry."),
+    "last_words": Key("array of value", "The last-words log entries. Each item has the key node and the entry's fields."),
     "timeline": Key(
         "array of value", "Log entries in causal order. Each has ms, plus node, ring, severity, code and fields as in `events`."
     ),
@@ -253,7 +250,7 @@ OBJECTS: dict[str, Keys] = {
 OUTPUTS: dict[str, Output] = {
     "-l": Output(
         f"{OBJECT} If the data comes from corosync, values that corosync does not provide are null.",
-        {"source": Key("string", "The program that has answered: daemon or corosync.")},
+        {"source": Key("string", "The source of the data: daemon or corosync.")},
         "status",
     ),
     "status": Output(
@@ -263,7 +260,7 @@ OUTPUTS: dict[str, Output] = {
             **{f"info.{name}": key for name, key in json_cman.INFO.items()},
             "vms": Key("object", "VM statistics for the cluster."),
             "vms.states": Key(
-                "object of number", "Number of VMs by state. A VM without an instance is down if it should run, else off."
+                "object of number", "Number of VMs by state. A stopped VM counts as down if it should run, else as off."
             ),
             "vms.owed": Key("object of number", "Number of VMs by problem.", render.OWED),
             "vms.nodes": Key("array of node", "The nodes that can run VMs."),
@@ -327,7 +324,7 @@ OUTPUTS: dict[str, Output] = {
             "placements[].joined": Key(
                 "string", "If the reason is `together`: the VM that must run on the same node. Otherwise an empty string."
             ),
-            "placements[].left_mib": Key("number", "Memory that would then be free on that node, in MiB."),
+            "placements[].left_mib": Key("number", "Free memory on the target node after the placement, in MiB."),
             "owed": Key("array of object", "VMs that no node could take."),
             "owed[].vm": Key("string", "Name of the VM."),
             "owed[].from": Key("number", "Id of the VM's current node."),
@@ -350,8 +347,8 @@ OUTPUTS: dict[str, Output] = {
             "ring": Key(
                 "string or null", "Id of corosync's ring at that time. Null if there was none, or if it does not matter."
             ),
-            "boot": Key("string", "Id of this boot of the node."),
-            "boot_ms": Key("number", "Time since this boot, in milliseconds. Unlike the date, it never decreases."),
+            "boot": Key("string", "The node's boot id at that time."),
+            "boot_ms": Key("number", "Time since the node booted, in milliseconds. Unlike the date, it never decreases."),
         },
     ),
     "incident last": Output("One object.", {}, like="report"),
@@ -386,9 +383,7 @@ OUTPUTS: dict[str, Output] = {
         LINES,
         {
             "now_ms": Key("number", "Time of the event, in milliseconds of the node's monotonic clock."),
-            "event": Key(
-                "object of value", "The event. The key ! is the name of its type. Fields may change between versions."
-            ),
+            "event": Key("object of value", "The event. Its type name is in the key `!`. Fields may change between versions."),
             "actions": Key("array of value", "The actions computed during the replay, in the same format as the event."),
             "recorded": Key(
                 "array of value", "The actions recorded in the journal. Omitted if they match the replayed actions."
@@ -400,11 +395,11 @@ OUTPUTS: dict[str, Output] = {
         {
             "told": Key("string", "A line of the scenario or of the fault plan."),
             "now_ms": Key("number", "Virtual time, in milliseconds."),
-            "node": Key("number", "Id of the node that logs or does something; 0 for none."),
+            "node": Key("number", "Id of the node that logs or acts; 0 if no node is involved."),
             "what": Key("string", "The node's log entry or action."),
             "fault": Key("string", "The fault that begins or ends."),
             "holds": Key("boolean", "Whether an expectation or a rule holds."),
-            "why": Key("string", "The expectation or rule that does not hold, and the difference."),
+            "why": Key("string", "The violated expectation or rule, and how the result differs."),
         },
     ),
 }

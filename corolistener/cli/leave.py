@@ -26,7 +26,7 @@ from corolistener.ids import NodeId
 def arguments(parser: Parser) -> None:
     """Add the options --remove, --forget, --force, --wait, --no-wait, --dry-run, --yes and --timeout."""
     remove = parser.add_argument(
-        "--remove", action="store_true", help="remove this node from the nodelist, and do not start it again"
+        "--remove", action="store_true", help="remove this node from the nodelist, and disable its systemd units"
     )
     parser.add_argument(
         "--forget",
@@ -40,7 +40,7 @@ def arguments(parser: Parser) -> None:
         "--wait", action="store_true", default=True, help="wait until corosync has stopped (the default)"
     )
     at_once = parser.add_argument(
-        "--no-wait", dest="wait", action="store_false", help="return as soon as local programs have agreed"
+        "--no-wait", dest="wait", action="store_false", help="return as soon as the local programs have voted yes"
     )
     exclude(parser, at_once, wait, remove)
     founding.arguments(parser)
@@ -81,7 +81,7 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
-        return f"node {me} is the whole cluster: to shut it down, stop corolistener and corosync"
+        return f"node {me} is the only node: to shut the cluster down, stop corolistener and corosync"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` on a quorate node"
     planned = daemon.request("plan", {"lose": [me]})
@@ -118,8 +118,8 @@ def put_aside(places: Sequence[Path]) -> None:
 
 
 def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequence[str]) -> Sequence[str]:
-    lines = ["ask the programs that use corolistener here" + (", and overrule them" if args.force else "")]
-    lines += ["move the VMs of this node off, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
+    lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
+    lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
     lines += [f"leave {vm_words.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
     lines.append("stop corolistener and corosync")
     if args.remove:
@@ -154,7 +154,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
         if before is not None:
             units.resume(before)
         again = "it is started again" if before is not None else "start corosync and corolistener again"
-        complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` returns its vote")
+        complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
         raise
     print(f"node {me} is removed from the cluster")
     return 0

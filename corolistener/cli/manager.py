@@ -34,14 +34,16 @@ format."""
 
 def arguments(verbs: Any) -> None:
     """Add the subcommands `node-changed` and `relocate` to `hooks`."""
-    text = "for the manager: apply a change of one of its nodes to the nodelist"
+    text = "called by the manager: update the nodelist after a node has changed"
     changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
     changed.add_argument("change", choices=("add", "edit", "remove"))
     changed.add_argument("id", metavar="ID", type=int, help="the node's id, in the manager and in corosync.conf")
     text = f"{', '.join(VALUES)}; by default the values are read from mgrctl"
     changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
     changed.set_defaults(perform=partial(_as_hook, _node_changed))
-    relocate = verbs.add_parser("relocate", help="for the daemon: start lost VMs on the manager's nodes with the fewest VMs")
+    relocate = verbs.add_parser(
+        "relocate", help="called by the daemon: start lost VMs on the manager's nodes with the fewest VMs"
+    )
     relocate.set_defaults(perform=partial(_as_hook, _relocate))
 
 
@@ -179,7 +181,7 @@ def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
     vm = ask.find_vm(daemon, name)
     if vm is None or vm["why"] not in WAITING:
         return ""  # an operator has started or stopped the VM in the meantime
-    why = f"{name}: every member is blocked in the manager, at its limit, or unknown there by address and name"
+    why = f"{name}: every member is blocked in the manager, at its VM limit, or unknown to the manager"
     for host in sorted(allowed, key=lambda host: (host.vms, host.id)):
         if host.limit is not None and host.vms >= host.limit:
             continue

@@ -21,14 +21,14 @@ def arguments(parser: Parser) -> None:
     listed = verbs.add_parser("list", help="list the nodes, their memory, and whether they accept VMs")
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     add = verbs.add_parser("add", help="add nodes in one transaction, and print the join command for them")
-    words = "the ring address of each node; with several links A,B: one address for each link"
+    words = "the ring address of each node; with several links, one address per link: A,B"
     add.add_argument("addresses", metavar="ADDRESS", nargs="+", type=_addresses, help=words)
     add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
     _facts(add)
     edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
     _facts(edit)
-    remove = verbs.add_parser("remove", help="take a node that is not a member out of the nodelist")
+    remove = verbs.add_parser("remove", help="remove a node from the nodelist; it must not be a current member")
     remove.add_argument("node", metavar="NODE", help="id or name")
 
 

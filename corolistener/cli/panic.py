@@ -16,6 +16,6 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Request a panic and return 0. Raises RequestRefused if there is already a panic."""
     answer = ask.request(args.config, "panic", {"reason": args.reason})
-    later = "asked for; it begins as soon as a quorum with a master has stored the panic request"
+    later = "panic requested; it begins once a quorum with a master has stored the request"
     print("panic mode is on: `corolistener recover` ends it" if answer["in_force"] else later)
     return 0

@@ -145,7 +145,7 @@ def _handshake(node: NodeFacts, port: Port) -> str:
 def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
     """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
     if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
-        yield f"{node.addresses[0]} (node {node.nodeid}) answers on no port: it is off, or a firewall blocks it"
+        yield f"{node.addresses[0]} (node {node.nodeid}) does not answer on any port: it is off, or a firewall blocks it"
         return
     for link in links:
         yield f"{link} does not answer: {MEND}, unless corosync is stopped there"

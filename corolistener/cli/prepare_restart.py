@@ -13,5 +13,5 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Prepare the daemon for a restart, print how much time the new daemon process has to start, and return 0."""
     answer = ask.request(args.config, "prepare-restart", {})
-    print(f"prepared: the next process has {answer['restart_ms']} ms to come up; everything stays as it is until then")
+    print(f"prepared: the new daemon process has {answer['restart_ms']} ms to start; nothing is released until then")
     return 0

@@ -11,23 +11,23 @@ from corolistener.wire.control.arguments import one_line
 WHY = {
     "left": "not a member",
     "no-daemon": "no corolistener runs there",
-    "not-in-nodelist": "not in the nodelist in force",
-    "config-differs": "its corosync.conf is not the one in force",
+    "not-in-nodelist": "not in the current nodelist",
+    "config-differs": "its corosync.conf differs from the cluster's",
     "disallowed": "it was cut off while the cluster continued, and is not reconciled yet",
     "cannot-serve": "it cannot perform the master's duties",
     "replication-off": "it has no database replica, but another member does",
 }
 MODE = {
-    "adopting": "just started, keeping what the former process held",
+    "adopting": "just started, taking over from the previous daemon process",
     "running": "running",
     "leaving": "releasing everything before it stops",
     "left": "stopped",
-    "broken": "stopped deciding: an invariant was violated, the journal was saved",
+    "broken": "stopped making decisions: an invariant was violated, the journal was saved",
 }
 PHASE = {
     "idle": "",
     "holding-address": "putting the cloud IP on its device",
-    "waiting-for-former-master": "waiting until the former master can no longer serve",
+    "waiting-for-former-master": "waiting until the former master has stopped the service",
     "taking-database": "activating the database",
     "starting-service": "starting the service",
     "relocating": "relocating",
@@ -53,7 +53,7 @@ REASON = {
     "ordered": "an operator asked for it",
     "in-doubt": "the result of the last start is unknown",
     "may-run-elsewhere": "the others may have started it meanwhile",
-    "lease-ended": "no quorum has confirmed this node for a whole lease",
+    "lease-ended": "this node's lease expired without confirmation by a quorum",
     "corosync-lost": "corosync is gone",
     "leaving": "the daemon was asked to stop",
     "disallowed": "it was cut off while the cluster continued",
@@ -82,9 +82,9 @@ OWED = {
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
     "given-up": "its node cannot keep it running",
-    "unkept": "running, but no other node could start it: its definition cannot be kept",
-    "bound": "running, but no other node could start it: they lack something that it needs",
-    "unplaced": "its node suspended it without a lease, and it is not adopted yet: `virsh resume` on that node resumes it",
+    "unkept": "running, but no other node could start it: its definition cannot be stored",
+    "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
+    "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
     "frozen": "frozen, so the cluster does not act on it",
     "panic": "VMs are not started or moved during a panic",
     "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use `vm start --on NODE`",
@@ -109,7 +109,7 @@ MEMBERSHIP = {
 }
 """The state of a node (core/status/roster)."""
 AWAITS = {
-    "verdict": "the master admits it when it has released what it held and has the corosync.conf in force",
+    "verdict": "the master admits the node once it has released everything and has the current corosync.conf",
     "eviction": "it has outdated VMs; the master removes it from the ring if it cannot destroy them",
     "operator": "it has outdated VMs and is not removed automatically: repair its libvirt, or use `corolistener kill`",
     "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
@@ -160,10 +160,10 @@ def panic(told: dict[str, Any]) -> str:
     """Return the warning line that is printed at the top of all output during a panic."""
     evidence = f" ({told['evidence']})" if told.get("evidence") else ""
     since = f" since {told['at']}" if told.get("at") else ""
-    return f"PANIC{since}: {told.get('reason')}{evidence}; nothing is decided about VMs until `corolistener recover`"
+    return f"PANIC{since}: {told.get('reason')}{evidence}; no decisions are made about VMs until `corolistener recover`"
 
 
-NO_QUORUM = "this node has no quorum: what follows is what it last knew"
+NO_QUORUM = "this node has no quorum: the following data may be outdated"
 """The warning at the top of the output on a node without quorum. The node's data may be stale, because the other nodes may have
 continued without this node."""
 
@@ -191,7 +191,7 @@ class Progress:
         """Return the line for one progress frame (wire/control, PROGRESS)."""
         match progress.get("code"):
             case "votes":
-                return f"the votes of node {progress.get('node')} become {progress.get('votes')}"
+                return f"setting the votes of node {progress.get('node')} to {progress.get('votes')}"
             case "leaving":
                 return "stopping corolistener and corosync; with VMs, this may take minutes"
             case "offered":
@@ -219,7 +219,7 @@ def narrow(answer: dict[str, Any]) -> str:
     if "needed" not in answer:
         return ""
     return (
-        f"warning: {answer['votes']} votes are present and quorum needs {answer['needed']}: one more lost vote costs the quorum"
+        f"warning: {answer['votes']} votes are present and quorum needs {answer['needed']}: one more lost vote ends the quorum"
     )
 
 
@@ -230,7 +230,7 @@ def probation(answer: dict[str, Any]) -> str:
     """
     if "probation_ms" not in answer:
         return ""
-    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, it is undone"
+    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
 
 
 def rolled_back(told: dict[str, Any]) -> str:
@@ -257,7 +257,7 @@ def pulled(result: str, local: object, chosen: object) -> str:
     """Return the result of `config pull` as text. `local` and `chosen` are ConfigIds or None."""
     here = f"version {local}" if local else "no file"
     return {
-        "installed": f"installed version {chosen}; before it was {here}",
+        "installed": f"installed version {chosen}; the previous version was {here}",
         "current": f"{here} is the newest there is",
         "unanswered": f"nobody answered; {here} is here",
         "refused": f"the other nodes' file cannot be used on this node; {here} stays",

@@ -117,7 +117,7 @@ def _version(status: dict[str, Any]) -> str:
 def _upgrade(level: int, nodes: list[int]) -> str:
     """Return a sentence that names the members with an older version. These members limit the protocol level to `level`."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
-    return f"the cluster uses protocol level {level}, because {who} no higher one yet"
+    return f"the cluster uses protocol level {level}, because {who} no higher level yet"
 
 
 def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
@@ -148,7 +148,7 @@ def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         pair = f"nodes {each['node']} and {each['other']} do not hear each other, but node {each['heard_by']} hears both"
         yield "network", f"{pair}: the three nodes cannot form a stable ring"
     if status.get("corosync_stopped"):
-        yield "corosync", "stopped here until that network is repaired, so that the other nodes have a ring"
+        yield "corosync", "stopped on this node until the network is repaired, so that the other nodes can form a ring"
 
 
 def _role(status: dict[str, Any]) -> str:
@@ -194,7 +194,7 @@ def _owed(debt: dict[str, Any], quorate: bool) -> str:
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key
-        proof = f"not seen since the cluster started, its fence agent waits {render.duration(debt['agent_waits_ms'])} more"
+        proof = f"not seen since the cluster started; its fence agent will run in {render.duration(debt['agent_waits_ms'])}"
     if debt.get("agent_said"):
         proof += f"; its fence agent failed: {debt['agent_said']}"
     away = "is gone" if quorate else "this node does not reach"

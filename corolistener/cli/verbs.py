@@ -93,7 +93,7 @@ class Parser(argparse.ArgumentParser):
         known = self.options()
         names = (word for word in self._words if re.match("-[^0-9]", word) and word.partition("=")[0] not in known)
         name = next(names, "--")
-        return f"; if {name!r} is a name, write -- before it, and options before that" if name != "--" else ""
+        return f"; if {name!r} is a name, write the options first, then --, then the name" if name != "--" else ""
 
     def parse_all(self, words: Sequence[str]) -> argparse.Namespace:
         """Like parse_args, but if an option is unknown, the error message suggests a similar option."""

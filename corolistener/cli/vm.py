@@ -29,7 +29,7 @@ def arguments(parser: Parser) -> None:
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     waiting.arguments(start)
     stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
-    stop.add_argument("--force", action="store_true", help="do not ask the guest to shut down")
+    stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
     waiting.arguments(stop)
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
         move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")

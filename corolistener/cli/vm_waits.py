@@ -118,7 +118,7 @@ class Draining:
         if not left:
             off = len(answer["vms"])
             rest = f"; {vm_words.count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
-            return Seen(f"{self.name} is in maintenance, and nothing runs there{rest}", 0)
+            return Seen(f"{self.name} is in maintenance, and no VM runs there{rest}", 0)
         return self._progress(daemon, left)
 
     def _progress(self, daemon: Client, left: list[dict[str, Any]]) -> Seen:

@@ -69,14 +69,14 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
     if vm["frozen"]:
         yield f"frozen: it {vm['frozen']}"
     if vm["unmanaged"]:
-        yield f"not in our care any more: {vm['unmanaged']}"
+        yield f"no longer managed: {vm['unmanaged']}"
     for other in vm["others"]:
         yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
         yield "owed: " + owed(vm)
     if vm["to"] is not None:
         to = called(names, vm["to"])
-        yield f"migrates to {to}" if vm["live"] else f"is stopped here, to be started on {to}"
+        yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"
     yield from _node_problems(vm, names)
     yield from _relocation_problems(vm)
 
@@ -99,12 +99,12 @@ def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
 def _relocation_problems(vm: Frame) -> Iterator[str]:
     """Yield the reasons why the VM cannot start on another node with its current definition."""
     if unkept := vm.get("unkept"):  # an older daemon does not send this key
-        elsewhere = "elsewhere it would start from an older definition" if vm["definition"] else "not relocatable"
-        yield f"{elsewhere}: its definition cannot be kept: {unkept}"
+        elsewhere = "another node would start it from an older definition" if vm["definition"] else "not relocatable"
+        yield f"{elsewhere}: its definition cannot be stored: {unkept}"
     if bound := vm.get("bound"):  # an older daemon does not send this key
         yield f"not relocatable: no other node has {bound}"
     if vm["local"]:
-        yield "not relocatable: no other node reaches " + ", ".join(vm["local"])
+        yield "not relocatable: no other node can access " + ", ".join(vm["local"])
 
 
 def owed(vm: Frame) -> str:

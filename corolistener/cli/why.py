@@ -38,7 +38,7 @@ def arguments(parser: Parser) -> None:
     about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
     about.add_parser("master", help="why this node is master, and why the others are not")
     about.add_parser("vm", help="why a VM is on its node, and where it would move").add_argument("name", metavar="NAME")
-    about.add_parser("node", help="which work a node is excluded from, and why").add_argument("name", metavar="NODE")
+    about.add_parser("node", help="why a node gets no VMs or cannot be master").add_argument("name", metavar="NODE")
     for each in about.choices.values():
         each.add_argument(
             "--at", metavar="TIME", type=_past, help=f"explain a past state, from the event history: {events.TIME}"
@@ -78,7 +78,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     elif master["eligible"]:
         yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
     else:
-        yield f"{names[master['id']]} is master, although no node can serve; here: {_obstacles(master)}"
+        yield f"{names[master['id']]} is master, although no node is eligible; its own problems: {_obstacles(master)}"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
         if node is not master:
             yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"
@@ -161,7 +161,7 @@ def _takes(candidate: Frame) -> str:
     if not candidate["obstacle"]:
         return f"can take it: {vm_words.memory(candidate['free_mib'])} are free"
     if candidate["obstacle"] == Obstacle.MEMORY.value:
-        return f"can take it as soon as {candidate['missing_mib']} MiB more are free there"
+        return f"can take it as soon as {candidate['missing_mib']} MiB more memory is free there"
     return f"cannot take it: {explained([(candidate['obstacle'], candidate['subject'], 0)])}"
 
 
@@ -193,7 +193,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
         yield f"{by}`corolistener maintenance {asked} off` ends it"
     for need in carrier.get("lacks") or ():
-        yield f"VMs that need {need} do not start there, because it is missing"
+        yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
 
 

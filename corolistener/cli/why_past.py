@@ -35,11 +35,11 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
         found = stores.everywhere(question, QUICK_S)
     if not found.pasts:
-        why = "no daemon ran then, or the events are deleted" if found.answers else "no store can be read"
+        why = "no daemon was running at that time, or the events were deleted" if found.answers else "no store can be read"
         raise RequestRefused("no-record", "; ".join([f"there is no record of {when(time)}: {why}", *found.missing]))
     best = max(found.pasts, key=_worth)
     ended = ", and its daemon was killed or lost power after that" if best.alive is False else ""
-    doubt = "" if best.alive else f" (its last event before was at {when(best.last)}{ended})"
+    doubt = "" if best.alive else f" (its last earlier event was at {when(best.last)}{ended})"
     return best, f"at {when(time)}, as {vm_words.called(stores.names, best.observer)} saw it{doubt}:"
 
 
@@ -76,7 +76,7 @@ def last_master(config: str | None, until: datetime | None, master: int | None) 
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
         former, seen = vm_words.called(names, rows[at]["fields"]["node"]), rows[at + 1]
-        yield f"before, {former} was master; {vm_words.called(names, seen['node'])} saw the change at {when(seen['time'])}"
+        yield f"previously, {former} was master; {vm_words.called(names, seen['node'])} saw the change at {when(seen['time'])}"
 
 
 def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
@@ -109,7 +109,7 @@ def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
         sizes = f"it needs {vm_words.memory(int(choice['memory_mib']))}, {vm_words.memory(int(choice['left_mib']))} remained"
         yield f"  {to} won: {rule(choice['rule'], choice['joined'])}; {sizes}"
     if choice.get("excluded"):
-        yield f"  excluded, with at least as much free memory: {choice['excluded']}"
+        yield f"  excluded, although they had at least as much free memory: {choice['excluded']}"
 
 
 def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:

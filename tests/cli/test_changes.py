@@ -26,7 +26,7 @@ def test_several_nodes_are_added_together_or_not_at_all(typed: Type, scene: Scen
     assert "4 of 8 votes would be here then, and that is no quorum" in got.err
     got = typed("node", "add", *new[:3])
     assert got.status == 0
-    assert "warning: 4 votes are present and quorum needs 4: one more lost vote costs the quorum" in got.err
+    assert "warning: 4 votes are present and quorum needs 4: one more lost vote ends the quorum" in got.err
     assert "version 2 is in force, stored by 4 of 4 members\n" in got.out
     assert "\nnodes 5, 6 and 7 are in the nodelist." in got.out
 
@@ -72,7 +72,7 @@ def test_a_new_key_or_cipher_and_its_rollback_get_prompt_retransmits(
 
 def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Path) -> None:
     got = _pushed(typed, scene, root)
-    assert got.out.endswith("if a node or the quorum is lost within 30 s, it is undone\n")
+    assert got.out.endswith("if a node or the quorum is lost within 30 s, the change is rolled back\n")
     assert "rollback:" not in typed("status").out
     scene.play("kill n4", "advance 5s")
     [line] = [line for line in typed("status").out.splitlines() if line.startswith("rollback:")]

@@ -33,7 +33,7 @@ def said(findings: object) -> list[tuple[str, str]]:
         (Votes(True, 3, 2), "ok", "3 votes are present, 2 are needed"),
         (Votes(True, 2, 2), "warning", "if one more node is lost, everything stops"),
         (Votes(True, 1, 1), "ok", "1 votes"),
-        (Votes(False, 1, 2), "error", "this node has no quorum: what follows is what it last knew"),
+        (Votes(False, 1, 2), "error", "this node has no quorum: the following data may be outdated"),
         (Votes(False, 3, 4), "error", "3 votes are present, 4 are needed"),
     ],
 )
@@ -94,10 +94,10 @@ def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest
     conf = CONF.replace("127.0.0.1", "here").replace("203.0.113.4", "far")
     (tmp_path / "hosts").write_text("192.0.2.1 here.example here # far\n")
     [text] = told()
-    assert text.startswith("DNS is needed to resolve far: during a DNS outage, corosync can neither start")
+    assert text.startswith("DNS is needed to resolve far: during a DNS outage, corosync cannot start")
     conf = conf.replace("203.0.113.8", "lost")
     [text] = told()
-    assert text.startswith("lost cannot be resolved now, so corosync can neither start")
+    assert text.startswith("lost cannot be resolved now, so corosync cannot start")
     (tmp_path / "hosts").write_text("192.0.2.1 here far lost ilo-b\n")
     options = (("ip", "ilo-{name}"), ("passwd", "far.example"))
     [text] = told(Agent(("b", 8), "/bin/true", options), Agent((2,), "/bin/true", (("ip", "10.0.0.1"),)))

@@ -80,7 +80,7 @@ def test_a_ring_in_clear_is_a_warning_and_an_error_where_vms_are_managed(totem: 
     assert write in text
     assert "console passwords" in text
     [(level, text)] = ring(totem, Settings())
-    assert (level, "every host that reaches it" in text) == ("warning", True)
+    assert (level, "any host on its network" in text) == ("warning", True)
 
 
 def migration(settings: Settings) -> list[tuple[str, str]]:

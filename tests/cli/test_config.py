@@ -232,7 +232,7 @@ def test_a_token_comes_by_standard_input_or_a_file_of_its_own(
     path.chmod(0o600)
     assert typed(*words, "--token-file", str(path)) == (0, "\n", "")
     got = typed(*words, "--token", "ijkl")
-    assert "in the list of processes" in got.err
+    assert "in the process list" in got.err
     assert "ijkl" not in got.err
     assert asked == ["abcd", "efgh", "ijkl"]
     monkeypatch.setattr("sys.stdin", io.StringIO(""))

@@ -126,7 +126,7 @@ def test_an_address_that_pacemaker_holds_is_named(typed: Type, root: Path, monke
     (root / "cib.xml").write_text(f'<cib><primitive id="vip" type="IPaddr2">{given}</primitive></cib>')
     got = typed("import", "--dry-run")
     assert got.status == 0
-    assert "Pacemaker holds 192.0.2.10, and goes on doing so: delete its resource vip" in got.err
+    assert "Pacemaker holds 192.0.2.10 and will keep it: delete its resource vip" in got.err
 
 
 def test_another_node_follows_with_join(
@@ -147,4 +147,4 @@ def test_another_node_follows_with_join(
 
     monkeypatch.setattr("sys.stdin", io.StringIO(""))
     again = typed("join", MEMBER)
-    assert "none is changed" in again.out
+    assert "no file is changed" in again.out

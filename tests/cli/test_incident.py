@@ -123,7 +123,7 @@ def test_why_answers_for_the_past(typed: Type, store: Path) -> None:
     cluster.play("advance 1s", "fence --confirm n5 at n2", "advance 20s", "order n2 move web", "advance 30s")
     assert "n1 is master" in typed("why", "master", "--at", before).out
     assert "n2 is master" in typed("why", "master", "--at", during).out
-    assert "before, node 1 was master" in typed("why", "master", "--at", during).out
+    assert "previously, node 1 was master" in typed("why", "master", "--at", during).out
     assert "db is running on n5" in typed("why", "vm", "db", "--at", before).out
     assert "waiting for proof" in typed("why", "vm", "db", "--at", during).out
     assert "its fence agent switched it off" in typed("why", "node", "n1", "--at", during).out
@@ -131,4 +131,4 @@ def test_why_answers_for_the_past(typed: Type, store: Path) -> None:
     lines = typed("why", "vm", "db", "--at", "0s").out.splitlines()
     assert lines[2].endswith("it belongs on node 4, because node 5 was lost")
     assert lines[3].startswith("  node 4 won: that node has the most free memory; it needs 8 GiB")
-    assert lines[4] == "  excluded, with at least as much free memory: it may not run there (1 node)"
+    assert lines[4] == "  excluded, although they had at least as much free memory: it may not run there (1 node)"

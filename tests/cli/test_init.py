@@ -131,13 +131,13 @@ def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (["--address", "10.255.255.254"], "which this machine does not have; it has "),
+        (["--address", "10.255.255.254"], "which is not an address of this machine; its addresses are "),
         (["--address", "127.0.0.1"], "other nodes cannot reach"),
         (["--address", "localhost"], "other nodes cannot reach"),
         (["--address", "OWN", "--cloud-ip", "10.0.0.5"], "expected an address with its mask"),
         (["--address", "OWN", "--cloud-ip", "10.0.0.5/24", "--device", "none0"], "there is no device none0"),
         (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "remove it from the network settings"),
-        (["--address", "OWN", "--unit", "x.service"], "exists and is kept: set [service] unit there"),
+        (["--address", "OWN", "--unit", "x.service"], "already exists and is not overwritten: set [service] unit there"),
         (["--address", "OWN", "--shared-storage", "/srv"], "--shared-storage needs --vms"),
         (["--address", "OWN", "--name", "two\nlines"], "cannot write"),
     ],

@@ -56,7 +56,7 @@ def test_a_node_that_the_others_need_stays(typed: Type, daemon: Told) -> None:
     daemon.reply = status(3, 2, quorate=False)
     assert "type `corolistener node remove 3` on a quorate node" in typed("leave").err
     daemon.reply = status(3)
-    assert "node 3 is the whole cluster" in typed("leave").err
+    assert "node 3 is the only node" in typed("leave").err
     daemon.reply = status(3, 2, panic={"reason": "fire", "node": 2, "at": "2026-01-01T00:00:00+00:00"})
     assert "no VM would be moved off" in typed("leave").err
 

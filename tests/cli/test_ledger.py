@@ -20,7 +20,7 @@ from .conftest import Type
 PANIC = {"reason": "two copies of web", "evidence": "nodes 7, 9", "at": "2026-11-20T22:00:00+00:00"}
 HEAD = (
     "PANIC since 2026-11-20T22:00:00+00:00: two copies of web (nodes 7, 9); "
-    "nothing is decided about VMs until `corolistener recover`"
+    "no decisions are made about VMs until `corolistener recover`"
 )
 
 
@@ -40,8 +40,8 @@ def panicking(daemon: Told) -> Told:
 
 def test_a_lost_node_is_confirmed_by_id_or_name(typed: Type, daemon: Told) -> None:
     daemon.answer = answering({"in_force": True})
-    assert typed("fence", "--confirm", "13") == (0, "node 13 is taken to run nothing\n", "")
-    assert typed("fence", "--confirm=n9").out == "node 9 is taken to run nothing\n"
+    assert typed("fence", "--confirm", "13") == (0, "node 13 is confirmed to run no VMs\n", "")
+    assert typed("fence", "--confirm=n9").out == "node 9 is confirmed to run no VMs\n"
     assert daemon.asked == [("fence-confirm", {"node": 13}), ("fence-confirm", {"node": 9})]
     assert "there is no node 'n4'" in typed("fence", "--confirm", "n4").err
 
@@ -49,8 +49,8 @@ def test_a_lost_node_is_confirmed_by_id_or_name(typed: Type, daemon: Told) -> No
 @pytest.mark.parametrize(
     ("words", "asked", "now", "later"),
     [
-        (("fence", "--confirm", "9"), ("fence-confirm", {"node": 9}), "to run nothing", "once a quorum"),
-        (("panic", "--reason", "smoke"), ("panic", {"reason": "smoke"}), "panic mode is on", "as soon as a quorum"),
+        (("fence", "--confirm", "9"), ("fence-confirm", {"node": 9}), "to run no VMs", "once a quorum"),
+        (("panic", "--reason", "smoke"), ("panic", {"reason": "smoke"}), "panic mode is on", "once a quorum"),
         (("recover",), ("recover", {}), "the panic is over", "once a quorum"),
     ],
 )

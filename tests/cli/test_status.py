@@ -65,7 +65,7 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
     )
     assert facts["cluster"] == "VMmanager, NOT quorate"
     assert (facts["role"], facts["ring"], facts["lease"]) == ("no master", "none, epoch 24.0", "none")
-    assert facts["mode"].startswith("stopped deciding")
+    assert facts["mode"].startswith("stopped making decisions")
     assert (facts["cloud IP"], facts["service"]) == ("none is configured", "in-doubt, lock files: none")
     assert facts["config"].endswith("this node's file is version 2 (abababab); a new version is offered to the members")
     assert facts["undecodable"].startswith("4 ")
@@ -74,7 +74,7 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
 def test_an_older_member_holds_the_protocol_level_back() -> None:
     facts = changed(level=1, held_back_by=[9, 13])
     assert facts["version"] == "0.1.0, protocol level 1, running for 1 d 2 h"
-    assert facts["upgrade"] == "the cluster uses protocol level 1, because nodes 9, 13 know no higher one yet"
+    assert facts["upgrade"] == "the cluster uses protocol level 1, because nodes 9, 13 know no higher level yet"
 
 
 def test_a_daemon_without_a_view_or_of_an_older_version_reports_no_level() -> None:
@@ -84,7 +84,7 @@ def test_a_daemon_without_a_view_or_of_an_older_version_reports_no_level() -> No
 def test_a_master_that_waits_says_for_whom() -> None:
     facts = changed(acting=False, phase="waiting-for-former-master", waits_for=[4, 9])
     assert facts["role"] == "master, not acting yet"
-    assert facts["doing"] == "waiting until the former master can no longer serve (node 4, 9)"
+    assert facts["doing"] == "waiting until the former master has stopped the service (node 4, 9)"
     assert changed(role="slave", master=9)["role"] == "slave, the master is node 9"
 
 

@@ -211,7 +211,7 @@ def test_a_name_that_looks_like_an_option(typed: Type, scene: Scene) -> None:
         2,
         "",
         "corolistener: the following arguments are required: NAME;"
-        " if '-web' is a name, write -- before it, and options before that\n",
+        " if '-web' is a name, write the options first, then --, then the name\n",
     )
     assert typed("vm", "set", "--order", "-1").err == "corolistener: the following arguments are required: NAME\n"
     late = typed("vm", "start", "--", "-web", "--on", "n1")
@@ -231,7 +231,7 @@ def test_migrate_and_relocate(typed: Type, scene: Scene, root: Path) -> None:
         "web is moving from n2 to n1",
         "web runs on n1",
     )
-    assert "is stopped here, to be started on n1" in done.out
+    assert "is being stopped, and will be started on n1" in done.out
     assert vm(scene, root, "web")["generation"] == 2
     assert typed("vm", "migrate", "web", "--to", "n1") == (1, "", "corolistener: web is on node 1 already\n")
 
@@ -356,7 +356,7 @@ def test_drain_and_maintenance(typed: Type, scene: Scene, root: Path) -> None:
     assert done.out.splitlines() == [
         "n3 no longer accepts VMs, and its VMs are being moved off",
         *[line for line in done.out.splitlines() if line.startswith("1 of 1 VM left on n3")],
-        "n3 is in maintenance, and nothing runs there",
+        "n3 is in maintenance, and no VM runs there",
     ]
     assert vm(scene, root, "db")["node"] == 2
     assert "does not fit on node 3: node 3 takes no VMs now" in typed("vm", "migrate", "db", "--to", "n3").err

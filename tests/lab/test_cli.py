@@ -116,7 +116,7 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
         ["joined", "S", "98"],
     ]
     text = n4.cli("status").stdout
-    assert text.startswith("this node has no quorum: what follows is what it last knew\n")
+    assert text.startswith("this node has no quorum: the following data may be outdated\n")
     assert "NOT quorate" in text
     assert "no master" in text
 
@@ -326,7 +326,7 @@ def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:
         (["status", "--jsno"], 2, "did you mean '--json'?"),
         (["config", "pul"], 2, "did you mean 'pull'?"),
         (["config", "push"], 2, "required: FILE"),
-        (["config", "revert", "last"], 2, "'last' is no version"),
+        (["config", "revert", "last"], 2, "'last' is not a version"),
         (["node", "edit", "2", "--priority", "first"], 2, "expected a whole number"),
         (["-l", "now"], 2, "-l takes no verb"),
         (["config", "push", "/nowhere"], 78, "/nowhere: No such file or directory"),

@@ -220,7 +220,7 @@ def test_a_member_that_cannot_store(make_cluster: MakeCluster, harm: str, heal: 
         wait_for(lambda each=each: obstacles(each, n8) == ["config-differs"], f"{each.name} knows it")  # type: ignore[misc]
     wait_for(lambda: has(n8), "n8 has logged why")
     assert everything(n4)
-    assert "its corosync.conf is not the one in force" in n2.cli("status").stdout
+    assert "its corosync.conf differs from the cluster's" in n2.cli("status").stdout
 
     shell(n8, heal)
     wait_for(lambda: not any(obstacles(each, n8) for each in cluster.nodes), "n8 catches up by itself", limit=120)
@@ -350,7 +350,7 @@ def test_an_edit_in_place_is_rolled_back_and_the_next_daemon_knows_it(make_clust
     n2, n4, n8 = cluster.nodes
     before = conf_bytes(n4)
     n4.corosync_conf = risky(n4, "in place")
-    assert "it is undone" in n4.cli("config", "push", CONF).stdout
+    assert "the change is rolled back" in n4.cli("config", "push", CONF).stdout
     in_force(cluster, 2)
     n8.power_off()
     assert in_force(cluster, 3, [n2, n4]) == stamped(before, 3)
@@ -552,7 +552,7 @@ def test_corosync_itself_has_the_last_word(make_cluster: MakeCluster) -> None:
     assert "exiting normally" not in n8.output("corosync")
 
     n8.corosync_conf = n4.path("/tmp/new.conf").read_text()
-    why = "corosync would not start with it: Could not open /etc/corosync/new.key"
+    why = "corosync would not start with this file: Could not open /etc/corosync/new.key"
     wait_for(lambda: why in n8.cli("check", check=False).stdout, "`check` finds it")
 
 

@@ -120,7 +120,7 @@ def test_under_asynchronous_replication_the_loss_is_counted_and_shown(cluster: C
 def test_the_operator_calls_the_hooks_and_no_password_is_visible(cluster: Cluster) -> None:
     master, second, third = healthy(cluster)
     assert json.loads(master.cli("hooks", "run", "database").stdout)["role"] == "primary"
-    assert "only for a slave" in refused(master, "hooks", "run", "database", "rejoin")
+    assert "only on a slave" in refused(master, "hooks", "run", "database", "rejoin")
     assert "only the daemon" in refused(second, "hooks", "run", "database", "promote")
     shown = second.cli("hooks", "run", "database", "promote", "--dry-run").stdout
     assert set(json.loads(shown.partition("input: ")[2])["replicas"].split()) == {master.address, third.address}

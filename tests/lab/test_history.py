@@ -192,7 +192,7 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
         wait_for(lambda: len({json.dumps(told(node, silent=0)) for node in made.on}) == 1, "all nodes tell the same")
         assert (report["id"], report["vms"]) == (early["id"], early["vms"])
         assert [(each["node"], each["fields"]["why"].split()[0]) for each in report["last_words"]] == [(5, "watchdog-starves")]
-        assert report["missing"] == ["there is no record of n1 about its own failure, so its cause is not known"]
+        assert report["missing"] == ["n1 has no record of its own failure, so the cause is not known"]
         texts = [each["text"] for each in report["summary"]]
         assert {"n2 holds the cloud IP", "n2 runs the service", "n5 runs nothing: its watchdog has reset it by now"} <= {*texts}
         wanted = (f"web is running on {homes['web'].name}", "because n1 was lost")

@@ -40,7 +40,7 @@ def test_corosync_and_pacemaker_go_on_running(rack: Cluster, package: Path) -> N
         finally:
             importing.kill()
 
-    assert f"Pacemaker holds {CLOUD_IP}, and goes on doing so" in said.read_text()
+    assert f"Pacemaker holds {CLOUD_IP} and will keep it" in said.read_text()
     assert [members(each) for each in hosts] == [3, 3, 3]
     wait_for(lambda: len({each.path(CONF).read_text() for each in hosts}) == 1, "all have the same file")
     assert "prio: 100" in first.path(CONF).read_text()

@@ -108,7 +108,7 @@ def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
         assert "cipher: aes256" in node.corosync_conf
 
     again = n3.run([daemon_argv()[0], *words], input="")
-    assert "none is changed" in again.stdout
+    assert "no file is changed" in again.stdout
     again = n2.run([daemon_argv()[0], "init", "--yes"])
     assert "no file is changed" in again.stdout
     assert "corolistener join" in again.stdout

@@ -101,7 +101,7 @@ def test_a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human(cluster: C
     n2.power_off()
     n4.power_off()
     wait_for(lambda: not status(n8)["quorate"], "the last one has no quorum")
-    assert n8.cli("panic", "--reason", "alone").stdout.startswith("asked for; it begins as soon as a quorum")
+    assert n8.cli("panic", "--reason", "alone").stdout.startswith("panic requested; it begins once a quorum")
     assert status(n8)["panic"] is None
 
 
@@ -118,7 +118,7 @@ def test_a_takeover_is_as_before_also_in_panic(cluster: Cluster) -> None:
     settled(cluster, n2, [n2, n8])
     assert agreed([n2, n8], before) > before
     in_panic([n2, n8], "a drill")
-    assert n8.cli("fence", "--confirm", "4").stdout == "node 4 is taken to run nothing\n"
+    assert n8.cli("fence", "--confirm", "4").stdout == "node 4 is confirmed to run no VMs\n"
     n4.power_on(start=True)
     master_is(cluster, n2)
     agreed(cluster.nodes, before)

@@ -37,7 +37,7 @@ def test_maintenance_is_ordered_anywhere_and_known_everywhere(cluster: Cluster) 
     assert maintenance(n4) == [2], "it is in the ledger"
     assert n4.cli("maintenance", "2", "off").stdout.endswith("is given VMs again\n")
     assert "is not in maintenance" in refused(n2, "maintenance", "2", "off")
-    assert n2.cli("drain", "8").stdout.endswith("is in maintenance, and nothing runs there\n")
+    assert n2.cli("drain", "8").stdout.endswith("is in maintenance, and no VM runs there\n")
 
 
 def test_what_there_is_not_is_refused_by_the_master_in_one_line(cluster: Cluster) -> None:

@@ -125,7 +125,7 @@ def test_a_vm_that_begins_on_a_node_that_is_cut_off_goes_on_when_the_node_is_bac
         made.runs_on("new", n3)
         made.cared_for("new")
         assert n3.hypervisor.processes()["new"] == began, "it went on, and did not boot anew"
-        assert "suspended it without" not in n3.cli("status").stdout
+        assert "its node had no lease" not in n3.cli("status").stdout
 
 
 def test_an_operator_confirms_a_node_that_is_only_cut_off() -> None:

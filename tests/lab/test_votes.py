@@ -123,7 +123,7 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     wait_for(lambda: counted(n1) == [4, 4, 3], "the vote is back")
 
     for node in (n4, n3):
-        assert f"the votes of node {node.nodeid} become 0" in node.cli("leave", "--remove").stdout
+        assert f"setting the votes of node {node.nodeid} to 0" in node.cli("leave", "--remove").stdout
         wait_for(lambda node=node: noted(n1, "node-dismissed", node=node.nodeid), "the ledger counts it no more")  # type: ignore[misc]
     assert "only the lower id may remove the other" in refused(n2, "kill", "1")
     assert "the others have no quorum: first `corolistener votes 2 --node 1`" in refused(n2, "leave", "--remove")
