@@ -163,7 +163,7 @@ def panic(told: dict[str, Any]) -> str:
     return f"PANIC{since}: {told.get('reason')}{evidence}; no decisions are made about VMs until `corolistener recover`"
 
 
-NO_QUORUM = "this node has no quorum: the following data may be outdated"
+NO_QUORUM = "this node has no quorum: what follows is what it last knew"
 """The warning at the top of the output on a node without quorum. The node's data may be stale, because the other nodes may have
 continued without this node."""
 

@@ -69,7 +69,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
     if vm["frozen"]:
         yield f"frozen: it {vm['frozen']}"
     if vm["unmanaged"]:
-        yield f"no longer managed: {vm['unmanaged']}"
+        yield f"not in our care any more: {vm['unmanaged']}"
     for other in vm["others"]:
         yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:

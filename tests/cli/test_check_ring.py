@@ -33,7 +33,7 @@ def said(findings: object) -> list[tuple[str, str]]:
         (Votes(True, 3, 2), "ok", "3 votes are present, 2 are needed"),
         (Votes(True, 2, 2), "warning", "if one more node is lost, everything stops"),
         (Votes(True, 1, 1), "ok", "1 votes"),
-        (Votes(False, 1, 2), "error", "this node has no quorum: the following data may be outdated"),
+        (Votes(False, 1, 2), "error", "this node has no quorum: what follows is what it last knew"),
         (Votes(False, 3, 4), "error", "3 votes are present, 4 are needed"),
     ],
 )

@@ -116,7 +116,7 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
         ["joined", "S", "98"],
     ]
     text = n4.cli("status").stdout
-    assert text.startswith("this node has no quorum: the following data may be outdated\n")
+    assert text.startswith("this node has no quorum: what follows is what it last knew\n")
     assert "NOT quorate" in text
     assert "no master" in text
 
