@@ -13,6 +13,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -136,6 +137,10 @@ class Entered(subprocess.Popen[Any]):
             super().send_signal(sig)
 
 
+_ENTERING = threading.Lock()
+"""Tests may start commands on one machine from several threads."""
+
+
 class Init:
     """The process that holds a set of namespaces: pid 1 inside. With `kept` it outlives our process, else it dies with it."""
 
@@ -195,9 +200,10 @@ class Init:
 
     def popen(self, argv: Sequence[str], **options: Any) -> "Entered":
         """Start a command inside, with subprocess's `options`."""
-        self._entered = [entered for entered in self._entered if entered.poll() is None]
-        self._entered.append(Entered(self.pid, self.enter(*argv), **options))
-        return self._entered[-1]
+        started = Entered(self.pid, self.enter(*argv), **options)
+        with _ENTERING:
+            self._entered = [*(entered for entered in self._entered if entered.poll() is None), started]
+        return started
 
     def kill(self) -> None:
         """Kill the init and return when nothing is left. The kernel ends an init only after all processes in its namespace."""
