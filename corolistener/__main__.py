@@ -4,7 +4,7 @@ scripts/corolistener starts this file with SIGINT blocked, and without Python's 
 sys.path yet.
 """
 
-import _signal  # type: ignore[import-not-found]  # importing `signal` takes longer than a whole `corolistener -l`
+import _signal  # type: ignore[import-not-found]  # `signal` takes longer to import than `corolistener -l` takes to run
 import sys
 
 if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:

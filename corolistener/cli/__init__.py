@@ -1,4 +1,4 @@
-"""The command line. Each verb is a module, imported only when the verb is used. `-l` has a separate, faster path."""
+"""The command line. Each subcommand (verb) is a module that is imported on demand. `-l` has a separate, faster code path."""
 
 import sys
 

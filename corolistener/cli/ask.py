@@ -1,5 +1,5 @@
-"""Gives the verbs access to the settings and to the daemon. If the cluster is in panic, `request` prints a warning on
-stderr."""
+"""Gives the subcommands access to the settings and to the daemon. If the cluster is in panic mode, `request` prints a warning
+on stderr."""
 
 import os
 import re
@@ -22,7 +22,7 @@ CHANGE_SILENCE_S = 60.0
 """Timeout in seconds for the daemon's answer to a change request. A slow disk on one node can delay the answer. This timeout
 is longer than the daemon's own timeout for the request."""
 NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECASE | re.ASCII)
-"""Matches a node id such as `n4` or `node 4`. Outputs use this form for a node without a name."""
+"""Matches a node id such as `n4` or `node 4`. Commands print this form for a node that has no name."""
 
 
 def load(config: str | None) -> Settings:
@@ -80,7 +80,8 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any
 def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
     """Return the content of corosync.conf before and after the change to `version`, or None if this node lacks either file.
 
-    The old content is read from the saved versions, because the user may have edited corosync.conf in place before pushing it.
+    The old content is read from the saved versions, because the user may have edited the live file before running
+    `config push`.
     """
     from corolistener.coroconf.tree import parse
     from corolistener.effects.confstore import Versions
@@ -98,8 +99,8 @@ def _last_change(config: str | None, version: int) -> "tuple[Document, Document]
 def _session(config: str | None, open_session: Callable[[str], Client]) -> Client:
     """Open a session with the daemon.
 
-    If the settings file is unusable, the daemon keeps running with the last good settings. In that case, look for its socket in
-    the run directory of those settings.
+    If the settings file is unusable, the daemon keeps running with the last good settings. In that case, this function looks
+    for the socket in the run directory that those settings specify.
     """
     try:
         return open_session(settings.load(config).paths.run)
@@ -118,13 +119,13 @@ def _session(config: str | None, open_session: Callable[[str], Client]) -> Clien
 
 
 def tell_panic(status: dict[str, Any]) -> None:
-    """Print a line on stderr if there is a panic."""
+    """Print a line on stderr if the cluster is in panic mode."""
     if status.get("panic"):
         complain(render.panic(status["panic"]))
 
 
 def tell_state(status: dict[str, Any], as_json: bool) -> None:
-    """Print warnings if the cluster is in panic or this node has no quorum.
+    """Print warnings if the cluster is in panic mode or this node has no quorum.
 
     The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
     """
@@ -144,8 +145,8 @@ def node_id(config: str | None, node: str, lost: bool = False) -> int:
 def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
     """Convert node arguments of the command line to node ids, without duplicates. Raises RequestRefused.
 
-    `meant` describes the accepted forms. If `lost` is set, also accept the id of a node that was removed from the nodelist but
-    is still in the cluster's records.
+    For the accepted forms, see the function `meant`. If `lost` is set, also accept the id of a node that was removed from the
+    nodelist but is still in the cluster's records.
     """
     with reader(config) as daemon:
         status = daemon.status()

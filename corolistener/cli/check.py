@@ -55,7 +55,7 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there is an error, else 0."""
-    # A missing quorum is shown first, because it causes most other findings.
+    # Report a loss of quorum first, because it is the cause of most other findings.
     found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
         print(json.dumps([dataclasses.asdict(finding) for finding in found], indent=2))
@@ -118,7 +118,10 @@ def _last_good(config: str | None) -> Iterator[Finding]:
 
 
 def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None, list[Finding]]:
-    """Read corosync.conf, and return (parsed document, extracted values, findings). The first two may be None on errors."""
+    """Read corosync.conf, and return (parsed document, extracted values, findings).
+
+    The document and the values may be None after an error.
+    """
     topic = "corosync.conf"
     try:
         document = parse(within(end, Versions(path).read), path)
@@ -138,7 +141,7 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
 
 
 def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Wait for the result of the corosync query `asked`, at most until the deadline `end`.
+    """Wait until the pending corosync query (`asked`) finishes or the deadline `end` passes.
 
     Return corosync's state (None on failure), and a finding that reports whether corosync responds.
     """
@@ -195,7 +198,7 @@ def _address(found: Found) -> Iterator[Finding]:
 
 
 def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
-    """Report network devices on which the cloud IP is configured, although the daemon does not manage it on those devices.
+    """Report each network device that has the cloud IP although the daemon does not hold the address there.
 
     `status` is the daemon's status, or None if the daemon is not running.
     """
@@ -211,8 +214,10 @@ def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
 
 
 def _service(found: Found) -> Iterator[Finding]:
-    """Check that the service's hooks are executable. This includes the main hook if the service is a systemd unit, because
-    the hook controls the unit."""
+    """Check that the service's hooks are executable.
+
+    The main hook is checked even if the service is a systemd unit, because the hook controls the unit.
+    """
     service = found.settings.service
     if service.unit:
         yield Finding(OK, "service", f"systemd unit {service.unit}")
@@ -243,7 +248,7 @@ def _database(found: Found) -> Iterator[Finding]:
 
 
 def _starters(directory: str, unit: str | None) -> dict[str, str]:
-    """Return the systemd units that could start PostgreSQL at boot, each with instructions to prevent that start.
+    """Return the systemd units that could start PostgreSQL at boot, each with instructions on how to prevent this.
 
     Debian's own unit starts the server unless start.conf contains `manual`.
     """
@@ -270,7 +275,7 @@ def _agents(found: Found) -> Iterator[Finding]:
 
 
 def _safety(found: Found) -> Iterator[Finding]:
-    """Check whether users other than root can control this node."""
+    """Check whether users other than root could gain control of this node."""
     for level, topic, text, path in check_safety.look(found.settings, found.document):
         yield Finding(level, topic, text, path)
 
@@ -329,7 +334,7 @@ def _clock(found: Found) -> Iterator[Finding]:
 
 
 def _writable(found: Found) -> Iterator[Finding]:
-    """Check that this node can create files in the directories that it needs as master. Skipped unless run as root."""
+    """Check that this node can create files in the directories that a master writes to. This check runs only as root."""
     if os.geteuid() == 0:
         for why in problems_here(Needs(directories(found.settings.locks.directory, found.settings.paths.state))):
             yield Finding(ERROR, "places", f"this node cannot be master: {why}")
@@ -364,7 +369,7 @@ def _daemon(found: Found) -> Iterator[Finding]:
 
 
 def _compared(status: dict[str, Any]) -> Iterator[Finding]:
-    """Report the settings and versions in which the daemons of other nodes differ from this node's daemon."""
+    """Report differences in settings and versions between this node's daemon and the daemons of the other nodes."""
     differences = status.get("differences", ())
     for each in differences:
         if each["setting"] == "version":

@@ -1,4 +1,4 @@
-"""Checks of the local machine: free disk space, write access, systemd units, and whether it is a virtual machine."""
+"""Checks of the local machine: free disk space, write access, systemd units, and virtualization."""
 
 import array
 import contextlib
@@ -23,7 +23,7 @@ NEEDED, LITTLE = 1 << 20, 64 << 20
 `check` warns that the disk is nearly full."""
 UNIT, COROSYNC = "corolistener.service", "corosync.service"
 SYSTEMD = Path("/run/systemd/system")
-"""This directory exists if systemd runs."""
+"""This directory exists only on a machine that was booted with systemd."""
 GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
 """The constants FS_IOC_GETFLAGS, FS_IMMUTABLE_FL and FS_APPEND_FL from linux/fs.h."""
 
@@ -88,7 +88,7 @@ def machine(found: Found) -> Iterator[Finding]:
 
 
 def units(found: Found) -> Iterator[Finding]:
-    """Check that the loaded systemd units start at boot, and have the same dependencies as in the shipped unit file."""
+    """Check that the systemd units are enabled, and that their loaded dependencies match the shipped unit file."""
     program = shutil.which("systemctl")
     if program is None or not SYSTEMD.is_dir():
         return
@@ -99,7 +99,7 @@ def units(found: Found) -> Iterator[Finding]:
 
 
 def enabled(unit: str) -> bool:
-    """Return whether systemd starts this unit at boot. This includes the state `enabled-runtime`, which a generator sets."""
+    """Return whether systemd starts this unit at boot. The state `enabled-runtime` (set by systemd generators) counts too."""
     try:
         done = subprocess.run(
             ["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=PATIENCE_S, check=False

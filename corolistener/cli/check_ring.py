@@ -30,7 +30,10 @@ CLOCK_S = 2.0
 """Maximum clock difference between nodes in seconds. A smaller difference is normal and harmless."""
 KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.")
 MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-35092": (3, 2, 0)}
-"""Maps each corosync vulnerability to the first version that fixes it. Lists only those that a single packet can exploit."""
+"""Maps each corosync vulnerability to the first version that fixes it.
+
+Only vulnerabilities that can be exploited with a single packet are listed.
+"""
 CHANGES = Path("/usr/share/doc/corosync/changelog.Debian.gz")
 HOSTS = Path("/etc/hosts")
 ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
@@ -38,7 +41,7 @@ ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
 
 
 def ask() -> Ring:
-    """Return the cmap keys and the votes of corosync on this node. Blocks if corosync hangs. Raises CsError."""
+    """Return the cmap keys and the vote counts from the local corosync. Blocks if corosync hangs. Raises CsError."""
     with Cmap() as cmap:
         values = {key: value for prefix in KEYS for key, value in cmap.iterate(prefix)}
     try:
@@ -84,7 +87,7 @@ def versions(found: Found) -> Iterator[Finding]:
 
 
 def _running(found: Found) -> dict[int, object]:
-    """Return the config_version in use on each joined node, by node id. Empty if corosync does not run here."""
+    """Return the config_version in use on each joined node, by node id. Empty if the local corosync is not running."""
     prefix = "runtime.members."
     running = {}
     for key, value in found.ring.values.items() if found.ring is not None else ():
@@ -95,14 +98,15 @@ def _running(found: Found) -> dict[int, object]:
 
 
 def others(found: Found) -> Iterator[Finding]:
-    """Query the daemons of the other nodes, and check for a newer corosync.conf, a different key or a clock difference."""
+    """Query the daemons of the other nodes, and check for a newer corosync.conf, a different shared key or a clock
+    difference."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
     cluster = found.settings.cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     try:
         asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=PATIENCE_S))
-    except ConfigError:  # other checks report problems of the file and the key
+    except ConfigError:  # other checks report problems with corosync.conf and the shared key
         return
     names = ", ".join(str(answer.node) for answer in asked.answers)
     if len(_running(found)) < len(found.facts.nodes):
@@ -183,7 +187,7 @@ def _timers(found: Found) -> tuple[int, int, str]:
 
 
 def program(found: Found) -> Iterator[Finding]:
-    """Check that the installed corosync has no known vulnerability that lets a network packet crash it."""
+    """Check the installed corosync for known vulnerabilities through which a network packet can crash corosync."""
     path = corosync_check.program()
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")

@@ -22,7 +22,7 @@ QEMU_CONF, PKI, PKI_MIGRATE = "/etc/libvirt/qemu.conf", "/etc/pki/qemu", "/etc/p
 CERTIFICATES = ("ca-cert.pem", "server-cert.pem", "server-key.pem", "client-cert.pem", "client-key.pem")
 CERTIFICATE_DIR = re.compile(r'\s*(migrate|default)_tls_x509_cert_dir\s*=\s*"([^"]+)"')
 Said = tuple[str, str, str, str]
-"""A finding as the tuple (level, topic, text, path). The path is "" if the finding is not about a file."""
+"""A finding as the tuple (level, topic, text, path). `path` is "" if the finding is not about a file."""
 
 
 def look(settings: Settings, document: Document | None) -> Iterator[Said]:
@@ -36,8 +36,10 @@ def look(settings: Settings, document: Document | None) -> Iterator[Said]:
 
 
 def _places(settings: Settings) -> Iterator[Said]:
-    """Check that other users cannot tamper with the paths that the daemon writes to. `check._locks` checks the lock
-    directory."""
+    """Check that other users cannot tamper with the paths that the daemon writes to.
+
+    The lock directory is checked separately, in `check._locks`.
+    """
     told = 0
     for level, path, why in _objections(settings):
         told += 1

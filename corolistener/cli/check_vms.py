@@ -66,7 +66,10 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
 
 
 def needs(found: Found) -> Iterator[Finding]:
-    """Warn if this node lacks something that VMs need, or if a VM could not start on any other node. Queries the daemon."""
+    """Warn if this node lacks something that a VM requires, or if a VM could not start on any other node.
+
+    Queries the daemon.
+    """
     try:
         with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
             me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
@@ -118,7 +121,8 @@ def _hypervisors() -> dict[str, float]:
 def _guests(found: Found) -> Iterator[Finding]:
     """Warn if libvirt-guests is enabled.
 
-    That service shuts down the VMs when the node shuts down. The cluster would then assume that users had stopped the VMs.
+    That service shuts down the VMs when the node shuts down. The cluster would then assume that users had stopped the VMs, and
+    would not restart them.
     """
     if check_host.enabled("libvirt-guests"):
         text = "libvirt-guests would shut VMs down with the host: `systemctl disable libvirt-guests`"

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
-"""The daemon's error messages use this placeholder for the name of a pushed file, because the daemon does not know the name."""
+"""Placeholder for the file name in the daemon's errors about `config push`. The daemon gets only the file's content."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
 TEXT_MOST = 512 * 1024
-"""The maximum size in bytes of a corosync.conf to push. Its base64 text must fit into a control frame."""
+"""The maximum file size for `config push`, in bytes. The base64-encoded file must fit into one request to the daemon."""
 
 
 def arguments(parser: Parser) -> None:
@@ -67,7 +67,7 @@ def _version(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the action and return its exit status."""
+    """Run the subcommand and return its exit status."""
     actions = dict(zip(ACTIONS, (_show, _diff, _log, _pull, _push, _revert, _keygen), strict=True))
     return actions[args.action](args)
 
@@ -114,7 +114,10 @@ def _present(versions: "Versions") -> bytes:
 
 
 def _listed(versions: "Versions") -> "list[Version]":
-    """Return the saved versions of corosync.conf and the current file. An unusable current file is reported and omitted."""
+    """Return the saved versions of corosync.conf and the current file.
+
+    If the current file is unusable, print an error and omit the file.
+    """
     try:
         versions.present()
     except ConfigError as error:
@@ -164,8 +167,8 @@ def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, di
 def _pull(args: argparse.Namespace) -> int:
     """Fetch corosync.conf from the other nodes, and return the exit status.
 
-    If no node answers, the status is 0, because the whole cluster may be booting. If the node given with --from does not
-    answer, the status is 1.
+    If no node answers, the status is 0, because the whole cluster may be booting. However, if --from names a node and that node
+    does not answer, the status is 1.
     """
     from corolistener.daemon.settings import PATH
     from corolistener.effects.keys import AUTHKEY
@@ -200,7 +203,7 @@ def _report_pull(found: "PullResult") -> None:
 
 
 def join_token(args: argparse.Namespace) -> str:
-    """Return the join token from `--token` or `--token-file`, or "" without either. Raises ConfigError, RequestRefused."""
+    """Return the join token from `--token` or `--token-file`, or "" if neither is given. Raises ConfigError, RequestRefused."""
     if args.token_file:
         return _token_in(Path(args.token_file))
     if args.token != "-":

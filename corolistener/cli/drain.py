@@ -14,7 +14,10 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Drain the node, and return 0 once all VMs that should run have left it. With --dry-run, return 1 if a VM cannot move."""
+    """Drain the node, and return 0 once all its VMs have moved, except VMs that are switched off.
+
+    With --dry-run, return 1 if a VM cannot move.
+    """
     node, names = ask.node_id(args.config, args.node, lost=True), ask.node_names(args.config)
     name = vm_words.called(names, node)
     with ask.reader(args.config) as daemon:

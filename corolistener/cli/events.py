@@ -20,8 +20,10 @@ PAGE = 1000
 FIRST = 10
 """The number of past events that --follow shows first, if --since is not given."""
 OVERLAP = 1000
-"""In each poll, --follow rereads this number of recent event ids. When several nodes write to one database, events can
-become visible out of id order."""
+"""The number of recent event ids that --follow reads again in each poll.
+
+If several nodes write to one database, an event with a lower id can appear later than an event with a higher id.
+"""
 FOLLOW_S = 1.0
 TIME = "a time in UTC such as 2026-01-31T17:30, or a time before now: 90s, 10m, 2h, 7d"
 AGO = re.compile(r"([0-9]{1,9})([smhd])")

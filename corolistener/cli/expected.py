@@ -1,4 +1,4 @@
-"""Set the expected votes of the cluster. A lower number removes votes from absent nodes; a higher number restores them."""
+"""Set the expected votes of the cluster. Lowering the number takes votes away from absent nodes; raising it gives them back."""
 
 import argparse
 

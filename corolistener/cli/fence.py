@@ -1,4 +1,5 @@
-"""Switch off a lost node, test its fence agents, or confirm that it runs no VM. If a confirmation is wrong, VMs run twice."""
+"""Switch off a lost node, test its fence agents, or confirm that it runs no VM. After a wrong confirmation, a VM can run on two
+nodes at once."""
 
 import argparse
 
@@ -25,7 +26,7 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Fence a node, confirm that it is off, or test its fence agents. Return the exit status (1 if an agent fails the test).
 
-    Raises RequestRefused if the node is unknown, or if a node to fence or confirm is still present.
+    Raises RequestRefused if the node is unknown, or if you try to fence or confirm a node that is still in the cluster.
     """
     if args.confirm is not None:
         return _confirm(args, ask.node_id(args.config, args.confirm, lost=True))

@@ -22,8 +22,10 @@ T = TypeVar("T")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Finding:
-    """A finding is one line of the output of `check`. `path` and `line` locate the problem in a file; "" and 0 if not
-    applicable."""
+    """A finding is one line of the output of `check`.
+
+    `path` and `line` locate the problem in a file. They are "" and 0 if the finding is not about a file.
+    """
 
     level: str
     topic: str
@@ -45,7 +47,7 @@ class Votes(NamedTuple):
 
 
 class Ring(NamedTuple):
-    """The state of corosync on this node: its keys in cmap, and the votes (None if votequorum does not run)."""
+    """The state of corosync on this node: the cmap keys, and the vote counts (None if votequorum is not in use)."""
 
     values: Mapping[str, object]
     votes: Votes | None = None
@@ -82,7 +84,7 @@ class Check(NamedTuple):
 
 
 def within(end: float, function: Callable[[], T]) -> T:
-    """Run the function and return its result. Its exceptions propagate.
+    """Run the function with a deadline. Return its result, or re-raise its exception.
 
     Raises TimeoutError if the function has not finished by the deadline `end`, a time.monotonic() value.
     """
@@ -111,7 +113,7 @@ def _silent(check: Check) -> Finding:
 
 
 def _looked(check: Check, found: Found) -> list[Finding]:
-    """Run one check and return its findings. A failure of the check itself is also a finding."""
+    """Run one check and return its findings. If the check raises an exception, that is reported as a finding too."""
     findings: list[Finding] = []
     try:
         findings.extend(check.look(found))

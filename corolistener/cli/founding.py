@@ -33,15 +33,17 @@ PLACES = {
     "conf/logrotate": "logrotate.d/corolistener",
     "conf/tmpfiles.conf": "tmpfiles.d/corolistener.conf",
 }
-"""The target paths of the shipped files below /etc. The files are installed only if systemd is running."""
+"""Maps each shipped file to its installation path, relative to /etc. The files are installed only if systemd is running."""
 PACKAGED = "/usr/lib"
-"""The directory in which the Debian package installs the shipped files. If a file exists there, it is not copied to /etc,
-because the copy would override later package versions."""
+"""The directory in which the Debian package installs the shipped files.
+
+A file that exists there is not copied to /etc, because the copy would hide the updated file after a package upgrade.
+"""
 UNTOUCHED = "corosync keeps running"
 HINT = "`corolistener status` and `corolistener check` show details"
 VERSION_S = 30.0
 JOINING = 16
-"""The number of nodes that can join with one printed token."""
+"""The number of nodes that can join with the same join token."""
 
 
 def arguments(parser: Parser) -> None:
@@ -64,8 +66,7 @@ def settings(args: argparse.Namespace) -> Settings:
 def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | None:
     """Return the content of a new settings file, or None if a file already exists at `path`.
 
-    `values` maps (table, key) to the value to set. Raises RequestRefused if these values would require changing the existing
-    file.
+    `values` maps (table, key) to the value to set. Raises RequestRefused if the existing file has different values.
     """
     text = _with_values(Path(shipped("conf/corolistener.toml")).read_text(encoding="utf-8"), values).encode()
     if not path.exists():
@@ -116,7 +117,7 @@ def set_up(args: argparse.Namespace, found: Settings) -> bool:
 
 
 def cluster_here(conf: Path) -> Facts | None:
-    """Read the local corosync.conf. Return None if it is missing or is the distribution's default. Raises ConfigError."""
+    """Read the local corosync.conf. Return None if it is missing or is the distribution's sample file. Raises ConfigError."""
     try:
         facts = read_facts(parse(Versions(conf).read(), str(conf)))
     except MissingError:
@@ -181,7 +182,7 @@ def vms_plan() -> list[str]:
 
 
 def start_plan(vms: bool, corosync: bool = True) -> list[str]:
-    """Return the plan lines that describe how `carry_out` installs and starts the services.
+    """Return lines that tell the user how the setup (`carry_out`) will install and start the services.
 
     - `vms`: True if this machine has VMs to manage.
     - `corosync`: True if corosync will be restarted along with the daemon.
@@ -280,7 +281,7 @@ def _after_vms(new_hook: bool) -> None:
 def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
     """Wait until node `me` is a member of the cluster, then print the findings of `check`. Return the exit status.
 
-    - `others`: True to wait also for a second member.
+    - `others`: True to also wait until another node is a member.
     - `hopeless`: a function that returns a reason to give up, or "" to keep waiting.
     """
 
@@ -301,7 +302,7 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
 
 
 def _silent_ring(args: argparse.Namespace) -> str:
-    """Return text for the progress line that lists the unreachable ring ports; "" if all ports answer."""
+    """Return the unreachable corosync ports as text for the progress line, or "" if all ports answer."""
     document = corosync_conf(args)
     silent = ports.silent_ring(document, read_facts(document)).values()
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
@@ -332,7 +333,7 @@ def _look(config: str | None, judge: Callable[[dict[str, Any]], Seen]) -> Seen:
 
 
 def _by_hand(first: str) -> str:
-    """Return the instructions for a manual start; "" if systemd runs."""
+    """Return the instructions for starting the daemon manually, or "" on a machine with systemd."""
     return "" if units.systemd() else f": {first}, then `corolistener run`, because systemd does not run here"
 
 

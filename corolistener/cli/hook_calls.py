@@ -1,4 +1,4 @@
-"""`hooks list` shows the manager's hooks from the settings. `hooks run` calls a hook in the same way as the daemon."""
+"""`hooks list` shows the configured hooks of the manager. `hooks run` calls a hook just as the daemon would."""
 
 import argparse
 import json
@@ -137,7 +137,8 @@ def _limit_s(settings: Settings, verb: str) -> float:
 
 
 def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
-    """Return the input values ("facts") to pass to the hook for this verb. Values that are not available now are left empty.
+    """Return the input values ("facts") that the hook needs for the command `verb`. Values that are not available now are left
+    empty.
 
     Raises RequestRefused if calling the hook could stop a primary database.
     """

@@ -1,6 +1,6 @@
 """List and test the hooks, or install the libvirt hook, which prevents managed VMs from starting on the wrong node.
 
-If VMmanager is installed, `install` also puts this program where VMmanager's scripts call it.
+If VMmanager is installed, `install` also creates a symlink to this program at the path that VMmanager's scripts use.
 """
 
 import argparse
@@ -21,7 +21,10 @@ PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"
 """The directory in which VMmanager's scripts expect the `corolistener` program."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
-"""The marker line that identifies our libvirt hook. It is the same in all versions. A file without it is another program's."""
+"""The marker line that identifies our libvirt hook.
+
+The line is the same in all versions. A hook without this line belongs to another program.
+"""
 
 
 def arguments(parser: Parser) -> None:
@@ -60,7 +63,8 @@ def run(args: argparse.Namespace) -> int:
 def install(settings: Settings, directory: Path) -> bool:
     """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
 
-    Return True if the hook did not exist before. libvirt must then be restarted, because it looks for hooks only at startup.
+    Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
+    startup.
     """
     wanted, place = filled(settings), directory / PLACE
     found = _found(place)
@@ -104,7 +108,8 @@ def filled(settings: Settings) -> str:
         "managed=${COROLISTENER_MANAGED:-/var/lib/corolistener/managed}": str(Path(settings.paths.state, NAME)),
         "settings=${COROLISTENER_SETTINGS:-/etc/corolistener/corolistener.toml}": str(Path(settings.path or PATH).absolute()),
         "run=${COROLISTENER_RUN:-/run/corolistener}": settings.paths.run,
-        # Resolve a virtual environment's symlink to Python: under AppArmor, libvirt can run only programs in /usr/bin.
+        # In a virtual environment, Python is a symlink. Resolve it, because AppArmor lets libvirt run only programs in
+        # /usr/bin.
         "python=${COROLISTENER_PYTHON:-/usr/bin/python3}": str(Path(sys.executable).resolve()),
         "package=${COROLISTENER_PACKAGE:-}": str(Path(corolistener.__file__).resolve().parent.parent),
     }

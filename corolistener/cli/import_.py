@@ -1,6 +1,6 @@
 """Set up corolistener on the existing corosync cluster of this machine, and show how to set up the other nodes.
 
-corosync keeps running. Once corolistener runs on all nodes, corosync.conf is adapted on all of them in one transaction.
+corosync keeps running. Once corolistener runs on all nodes, one transaction updates corosync.conf on all of them.
 """
 
 import argparse
@@ -69,9 +69,9 @@ def look_for_rivals() -> None:
 
 
 def arrived(status: dict[str, Any], others: bool) -> Seen:
-    """Return the progress of this node's join.
+    """Report whether this node has joined.
 
-    The join is complete when this node is a member. If `others` is set, at least one other node must be a member too.
+    Joining is complete when this node is a member. If `others` is set, at least one other node must be a member too.
     """
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
@@ -104,7 +104,7 @@ def _status(args: argparse.Namespace) -> dict[str, Any] | None:
 def _refuse_vms(found: Settings) -> None:
     """Raise RequestRefused if the settings enable VM management.
 
-    Otherwise the daemon would suspend this node's VMs during the import, until corolistener runs on a majority of the nodes.
+    With VM management, the daemon would keep this node's VMs suspended until corolistener runs on a majority of the nodes.
     """
     if found.vms.uri is not None:
         why = "[vms] uri is set, so VMs here would be suspended until corolistener runs on most nodes"
@@ -121,7 +121,7 @@ def _plan(args: argparse.Namespace, found: Settings) -> Sequence[str]:
 
 
 def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
-    """Return the lines of the plan that describe the changes of corosync.conf."""
+    """Return lines that tell the user how the import will change corosync.conf."""
     if not changes:
         return []
     when = f"when corolistener runs on all {len(facts.nodes)} nodes, change {conf} on all of them in one transaction:"
@@ -138,7 +138,7 @@ def _write(args: argparse.Namespace) -> None:
 
 
 def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
-    """Wait for the daemons of all nodes, and correct corosync.conf everywhere."""
+    """Wait until the daemon runs on all nodes, then update corosync.conf on all nodes."""
     if status := founding.until(args, lambda seen: arrived(seen, others=False), AGAIN):
         return status
     seen = _status(args)

@@ -1,4 +1,4 @@
-"""Show a failure as all nodes saw it, from the last sign of life until the affected VMs run again, with their downtime.
+"""Show the timeline of a failure, from the failed node's last sign of life until its VMs run again, and the VMs' downtime.
 
 The other nodes are asked for their events, so the answer is the same on every node."""
 
@@ -23,8 +23,10 @@ from corolistener.wire.control.arguments import one_line
 
 Frame = dict[str, Any]
 SPARE_MS = 5000
-"""When the events of an incident are queried, the time range is extended by this margin in ms, because nodes detect a
-failure at different times."""
+"""A margin in ms that widens the time range of a query for an incident's events.
+
+The margin is needed because nodes detect a failure at different times.
+"""
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}

@@ -1,6 +1,6 @@
-"""Make this machine the first node of a new cluster, and show how the others join.
+"""Make this machine the first node of a new cluster, and show how other nodes can join.
 
-On a terminal, the user is asked for missing options. If this machine has a cluster already, no file is changed, and the join
+On a terminal, the user is asked for missing options. If this machine is already in a cluster, no file is changed, and the join
 command for the other nodes is shown again.
 """
 
@@ -31,7 +31,7 @@ CLUSTER = "VMmanager"
 
 
 def arguments(parser: Parser) -> None:
-    """Add an option for each question that `init` asks, and the options --dry-run, --yes and --timeout."""
+    """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
     parser.add_argument("--name", help=f"cluster name (default: {CLUSTER})")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
@@ -46,7 +46,7 @@ def arguments(parser: Parser) -> None:
 
 
 class Wanted(NamedTuple):
-    """The user's answers to the questions of `init`. `settings` maps (table, key) to a value for the settings file."""
+    """The values that the user has given to `init`. `settings` maps (table, key) to a value for the settings file."""
 
     cluster: str
     addresses: tuple[str, ...]
@@ -93,7 +93,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
 
 
 def _finish(args: argparse.Namespace, facts: Facts) -> int:
-    """Wait until this node runs, and print the join command for the other nodes."""
+    """Wait until this node is a member, and print the join command for the other nodes."""
     me = node_here(facts.nodes)
     assert me is not None, "the caller has checked that this machine is in the nodelist"
     if status := founding.wait(args, facts.cluster_name, me, others=False):
@@ -106,7 +106,7 @@ def _finish(args: argparse.Namespace, facts: Facts) -> int:
 
 
 def _wanted(args: argparse.Namespace) -> Wanted:
-    """Read the options, and ask for missing values on a terminal. Raises RequestRefused for an unusable value."""
+    """Read the options. On a terminal, prompt for missing values. Raises RequestRefused for an unusable value."""
     asks = founding.terminal() and not args.yes
 
     def answer(name: str, question: str, usual: str) -> str:
@@ -143,7 +143,10 @@ def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> di
 
 
 def _usual(device: str) -> str:
-    """Return the default ring address: the first address of the bridge `device`, else of this machine, else ""."""
+    """Return the default ring address: the first address of the bridge `device`, or else this machine's first address.
+
+    Return "" if there is no address.
+    """
     own = sorted(
         (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
         key=lambda each: (each.version, each),

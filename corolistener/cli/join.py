@@ -59,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     except BaseException as error:
         if place and place[0] is not None:
             _undo(wanted, place[0])
-        elif not isinstance(error, RequestRefused):  # a refusal's message already says what to do
+        elif not isinstance(error, RequestRefused):  # the message of RequestRefused already tells the user what to do
             complain(LISTED.format(socket.gethostname()))
         raise
     facts = founding.cluster_here(conf)
@@ -85,7 +85,7 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
 
 
 def _undo(wanted: Pull, place: NodeId) -> None:
-    """Undo a failed join: ask the contacted member to remove this machine (node id `place`) from the nodelist.
+    """Undo a failed join: ask the member at ADDRESS to remove this machine from the nodelist. `place` is its node id.
 
     If the request fails, print the command that removes the node manually.
     """
@@ -119,7 +119,7 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
 
 
 def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
-    """Raise RequestRefused if the local nodelist does not contain both this machine and the ADDRESS argument."""
+    """Raise RequestRefused unless the local nodelist contains both this machine and the member at ADDRESS."""
     members = {address for node in present.nodes for address in node.addresses}
     if node_here(present.nodes) is None or not resolved([args.source])[args.source] & _all(members):
         raise founding.other_cluster(conf, present)

@@ -16,7 +16,8 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Terminate corosync on the given nodes, one at a time, and return 0 once they have all left the ring.
 
-    Raises RequestRefused as soon as a node cannot be removed, and ClientError if the daemon cannot be reached.
+    Raises RequestRefused at the first node that cannot be removed from the ring, and ClientError if the daemon cannot be
+    reached.
     """
     names = ask.node_names(args.config)
     for node in ask.node_ids(args.config, args.nodes):

@@ -1,6 +1,6 @@
-"""Take this node out of the cluster, if the programs that use its daemon agree. Its VMs are moved off first.
+"""Take this node out of the cluster, unless a program connected to the daemon objects. The node's VMs are moved off first.
 
-Without --remove it stays in the nodelist, and is a member again when corosync and corolistener are started.
+Without --remove, the node stays in the nodelist, and rejoins when corosync and corolistener are started.
 """
 
 import argparse
@@ -76,7 +76,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def objection(daemon: Client, status: dict[str, Any]) -> str:
-    """Return a message if this node must not leave the cluster now, else "". Raises ClientError, RequestRefused."""
+    """Return the reason why this node must not leave the cluster now, or "" if it may leave.
+
+    Raises ClientError, RequestRefused.
+    """
     me = status["node"]["id"]
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
@@ -106,7 +109,7 @@ def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
 
 
 def put_aside(places: Sequence[Path]) -> None:
-    """Rename files and directories, and print their new names. Raises EffectError."""
+    """Move files and directories aside by renaming them, and print their new names. Raises EffectError."""
     suffix = time.strftime("left-%Y%m%d-%H%M%S")
     for place in places:
         kept = place.with_name(f"{place.name}.{suffix}")
@@ -134,7 +137,7 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
 def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
     """Leave the ring and return the exit status. With --remove, also remove this node from the nodelist.
 
-    If that removal fails, corosync and corolistener are started again, provided that systemd runs.
+    If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
     before = units.observe() if units.systemd() else None
     later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
@@ -161,7 +164,10 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
 
 
 def _shut_down(args: argparse.Namespace) -> bool:
-    """Ask the daemon to shut down in stages. Return True on success, False on a timeout. Raises RequestRefused, ClientError."""
+    """Ask the daemon for an orderly shutdown.
+
+    Return True on success, False on a timeout. Raises RequestRefused, ClientError.
+    """
     wanted = {"removed": args.remove, "forced": args.force, "drain": True, "wait": args.wait}
     ends = time.monotonic() + args.timeout
     with ask.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:

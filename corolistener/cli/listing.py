@@ -1,8 +1,8 @@
 """`corolistener -l`: lists the nodes, the master and the priorities. Must be as fast as corosync's own tools.
 
-Python imports dominate the run time. The daemon therefore sends a preformatted table, and the common case imports only
-`_socket`, the C part of the standard `socket` module. Other modules are imported on demand: for --json, during a panic, without
-quorum, and to query corosync if no daemon is running.
+Most of the run time is spent on Python imports. The daemon therefore sends a preformatted table, and the common case imports
+only `_socket`, the C part of the standard `socket` module. Other modules are imported on demand: for --json, during a panic,
+without quorum, and to query corosync if no daemon is running.
 """
 
 import posix
@@ -11,14 +11,14 @@ import sys
 from corolistener.cli import finish_start, place
 from corolistener.errors import ConfigError, CorolistenerError
 
-TYPE_CHECKING = False  # not imported from typing, because that import takes longer than querying the daemon
+TYPE_CHECKING = False  # defined here, because importing typing takes longer than querying the daemon
 if TYPE_CHECKING:
     from typing import Any, NoReturn
 
     Row = dict[str, Any]
 
 PATIENCE_S = 2.0
-"""Seconds to wait for the daemon's status before falling back to corosync."""
+"""Seconds to wait for the daemon's status before asking corosync instead."""
 QUICK_S = 0.5
 """Seconds to wait for the daemon's preformatted node table before falling back to a normal status request."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
@@ -137,7 +137,10 @@ def _made_here(directory: str, as_json: bool) -> str:
 
 
 def _status(directory: str) -> "Row":
-    """Return the daemon's status, falling back to corosync's data. Raises CorolistenerError if neither can be reached."""
+    """Return the daemon's status, or corosync's data if the daemon does not answer.
+
+    Raises CorolistenerError if neither can be reached.
+    """
     import os
 
     try:

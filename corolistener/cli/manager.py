@@ -20,8 +20,10 @@ MGRCTL_S = 30
 TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
 """Error codes that indicate a temporary failure, so that a retry may succeed."""
 WAITING = ("manager", "no-room")
-"""The values of a VM's `why` key which mean that the VM is waiting for a new node. Its old node is already proven to run
-nothing."""
+"""Reason codes (key `why`) of a VM that is waiting for a new node.
+
+With these codes, it is already proven that the VM's old node runs nothing.
+"""
 VALUES = {
     "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
     "name": (r"\S+", "a name without blanks"),
@@ -48,7 +50,10 @@ def arguments(verbs: Any) -> None:
 
 
 def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
-    """Return the exit status of `work`, or 75 if the daemon or the manager is temporarily unavailable."""
+    """Call `work` and return its exit status.
+
+    Return 75 (EX_TEMPFAIL) if the daemon or the manager is temporarily unavailable.
+    """
     try:
         return work(args)
     except (ClientError, RequestRefused) as error:
@@ -59,7 +64,7 @@ def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace
 
 
 def nodes(mgrctl: str) -> list[dict[str, str]]:
-    """Return the manager's nodes. mgrctl prints a line `key=value key=value ...` for each; values may contain blanks.
+    """Return the manager's nodes. mgrctl prints a line `key=value key=value ...` for each node; values may contain spaces.
 
     Raises ConfigError if mgrctl cannot be run, RequestRefused if the manager does not answer.
     """
@@ -80,7 +85,7 @@ def nodes(mgrctl: str) -> list[dict[str, str]]:
 
 
 def _node_changed(args: argparse.Namespace) -> int:
-    """Apply a node change from the manager to the nodelist. Idempotent, because only values that differ are changed."""
+    """Update the nodelist after a node was changed in the manager. Idempotent, because only values that differ are written."""
     from corolistener.effects.confstore import Versions
 
     settings = ask.load(args.config)
@@ -103,14 +108,14 @@ def _node_changed(args: argparse.Namespace) -> int:
 
 
 def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
-    """Return the node's values from the command line, or else from the manager. Raises RequestRefused, ConfigError."""
+    """Return the node's new attributes, from the command line or else from the manager. Raises RequestRefused, ConfigError."""
     given = dict(word.partition("=")[::2] for word in args.values)
     if not given:
         node = next((each for each in nodes(mgrctl) if each["id"] == str(args.id)), None)
         if node is None:
             raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
-        # Do not copy the node's name from the manager: there it is free text, but fence agents rely on the name in the
-        # nodelist.
+        # Do not copy the node's name from the manager. The manager allows any text as a name, but fence agents rely on the name
+        # in the nodelist.
         given = {key: node[key] for key in VALUES if node.get(key) and key != "name"}
     for key, value in given.items():
         if key not in VALUES:
@@ -143,7 +148,7 @@ class Host:
 
 
 def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
-    """Return the cluster `members` that appear in the manager's node list `listed` and are not blocked there.
+    """Return the cluster members that the manager lists and has not blocked. `listed` is the manager's node list.
 
     Nodes are matched by address, or else by name.
     """
@@ -174,7 +179,7 @@ def _relocate(args: argparse.Namespace) -> int:
 
 
 def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
-    """Start a waiting VM on one of the `allowed` nodes. Try the nodes in order of fewest VMs, until the daemon accepts one.
+    """Start a waiting VM on one of the `allowed` nodes. Nodes with fewer VMs are tried first, until the daemon accepts a node.
 
     Return "" if the VM no longer waits for a node, else the reason why it could not be started.
     """

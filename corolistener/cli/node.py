@@ -65,7 +65,7 @@ def _priority(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the action and return its exit status."""
+    """Run the subcommand and return its exit status."""
     return dict(zip(ACTIONS, (_list, _add, _edit, _remove), strict=True))[args.action](args)
 
 

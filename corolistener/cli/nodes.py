@@ -1,4 +1,5 @@
-"""List nodes in cman_tool format. Sts: M member, J joining, d disallowed, X not a member. Inc: ring number at join time."""
+"""List the nodes in cman_tool's format. The column Sts shows M (member), J (joining), d (disallowed) or X (not a member). The
+column Inc shows the number of the ring in which the node joined."""
 
 import argparse
 import json

@@ -14,7 +14,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Request a panic and return 0. Raises RequestRefused if there is already a panic."""
+    """Put the cluster into panic mode and return 0. Raises RequestRefused if it is already in panic mode."""
     answer = ask.request(args.config, "panic", {"reason": args.reason})
     later = "panic requested; it begins once a quorum with a master has stored the request"
     print("panic mode is on: `corolistener recover` ends it" if answer["in_force"] else later)

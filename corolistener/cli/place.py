@@ -1,18 +1,21 @@
 """Finds the daemon's socket directory for `corolistener -l`.
 
-It avoids the TOML parser, which would account for a third of the command's run time.
+This module avoids the TOML parser, which would take a third of the command's run time.
 """
 
 from corolistener.errors import ConfigError
 
 PATH = "/etc/corolistener/corolistener.toml"
 RUN_DIRECTORY = "/run/corolistener"
-"""Copies of constants from daemon/settings and wire/control, which are too slow to import. A test checks
+"""Constants copied from daemon/settings and wire/control, because those modules are slow to import. A test checks
 that the copies match."""
 
 
 def run_directory(config: str | None) -> str:
-    """Return `[paths] run` from the settings file `config` (None: the default file). Raises ConfigError if it is unusable."""
+    """Return `[paths] run` from the settings file `config` (None: the default file).
+
+    Raises ConfigError if the file is unusable.
+    """
     path = config or PATH
     try:
         with open(path, encoding="utf-8") as file:

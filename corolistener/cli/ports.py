@@ -34,7 +34,7 @@ class Port(NamedTuple):
     """A range of ports that must be open between the nodes.
 
     - `first`, `last`: the inclusive bounds of the range. They are equal for a single port.
-    - `idle`: the warning to show if no program listens on the port, or "" if having no listener is normal.
+    - `idle`: the warning to show if no program listens on the port, or "" if that is normal for this port.
     """
 
     protocol: str
@@ -66,7 +66,7 @@ def pull(settings: Settings) -> Port:
 
 
 def migration(settings: Settings) -> list[Port]:
-    """Return the ports for live migration; [] without a hypervisor."""
+    """Return the ports for live migration, or [] if no hypervisor is configured."""
     if settings.vms.uri is None:
         return []
     parts = urlsplit(settings.vms.migrate_uri)
@@ -98,7 +98,7 @@ def refuse_taken(settings: Settings, document: Document) -> None:
 
 
 def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
-    """Return the ring's UDP ports that do not answer, by node and link. Empty if corosync does not run here."""
+    """Return the ring's UDP ports that do not answer, by node and link. Empty if the local corosync is not running."""
     ports, found = ring(document), dict[tuple[NodeId, int], str]()
     with contextlib.suppress(EffectError):
         for number, link in silent_links():
@@ -117,7 +117,7 @@ def look(found: Found) -> Iterator[Finding]:
     tcp = [port for port in ports if port.protocol == "TCP"]
     wrong = _probe(found.settings, found.document, found.facts, others, tcp)
     yield from (Finding(WARNING, "ports", text) for text in wrong)
-    if others and not wrong:  # only knet reports whether the ring's ports answer
+    if others and not wrong:  # corosync's own ports can be checked only with the knet transport
         asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
         yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
 

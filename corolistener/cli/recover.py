@@ -1,4 +1,4 @@
-"""Leave panic mode, so that the cluster manages VMs again. Or force the ledger open if it is waiting for absent nodes."""
+"""End panic mode, so that VMs are managed again. With --ledger, open the ledger without waiting for absent nodes."""
 
 import argparse
 
@@ -16,9 +16,9 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """End the panic or, with --ledger, force the ledger open. Return 0.
+    """End panic mode or, with --ledger, open the ledger without waiting for absent nodes. Return 0.
 
-    Raises RequestRefused if there is no panic to end, or no waiting ledger to open.
+    Raises RequestRefused if the cluster is not in panic mode or, with --ledger, is not waiting for those nodes.
     """
     if args.ledger:
         answer = ask.request(args.config, "open-ledger", {})

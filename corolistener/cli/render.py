@@ -115,7 +115,7 @@ AWAITS = {
     "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
-"""The text for each condition that a disallowed node may be waiting for before it is readmitted (core/status/roster)."""
+"""The text for each reason why a quarantined ("disallowed") node has not been readmitted yet (core/status/roster)."""
 RED, GREEN, YELLOW = 31, 32, 33
 
 
@@ -157,7 +157,7 @@ def duration(milliseconds: int) -> str:
 
 
 def panic(told: dict[str, Any]) -> str:
-    """Return the warning line that is printed at the top of all output during a panic."""
+    """Return the warning line that is printed at the top of all output in panic mode."""
     evidence = f" ({told['evidence']})" if told.get("evidence") else ""
     since = f" since {told['at']}" if told.get("at") else ""
     return f"PANIC{since}: {told.get('reason')}{evidence}; no decisions are made about VMs until `corolistener recover`"
@@ -169,7 +169,7 @@ continued without this node."""
 
 
 def first_lines(status: dict[str, Any]) -> list[str]:
-    """Return the warnings that precede any output about the cluster: one line for a panic, and one for a missing quorum."""
+    """Return the warnings that precede any output about the cluster: one line for panic mode, and one for a loss of quorum."""
     return ([panic(status["panic"])] if status.get("panic") else []) + ([] if status["quorate"] else [NO_QUORUM])
 
 
@@ -188,7 +188,7 @@ class Progress:
         print(self.line(progress), flush=True)
 
     def line(self, progress: dict[str, Any]) -> str:
-        """Return the line for one progress frame (wire/control, PROGRESS)."""
+        """Format one progress report of the daemon as a line (see PROGRESS in wire/control)."""
         match progress.get("code"):
             case "votes":
                 return f"setting the votes of node {progress.get('node')} to {progress.get('votes')}"
@@ -215,7 +215,7 @@ def done(answer: dict[str, Any]) -> str:
 
 
 def narrow(answer: dict[str, Any]) -> str:
-    """Return a warning if, after the change, the loss of one more vote would cause a loss of quorum; else ""."""
+    """Return a warning if the changed configuration cannot lose another vote without losing quorum. Otherwise return ""."""
     if "needed" not in answer:
         return ""
     return (
@@ -224,9 +224,9 @@ def narrow(answer: dict[str, Any]) -> str:
 
 
 def probation(answer: dict[str, Any]) -> str:
-    """Return a line that states how long a change can still be rolled back automatically (its probation).
+    """Return a line that states how long a change can still be rolled back automatically (probation time).
 
-    Return "" if the answer has no probation time, because the change needs no probation or the daemon is older.
+    Return "" if the daemon's answer has no probation time. Some changes need no probation, and older daemons do not report it.
     """
     if "probation_ms" not in answer:
         return ""
@@ -254,7 +254,7 @@ def join_command(source: str) -> str:
 
 
 def pulled(result: str, local: object, chosen: object) -> str:
-    """Return the result of `config pull` as text. `local` and `chosen` are ConfigIds or None."""
+    """Return the result of `config pull` as text. `local` and `chosen` identify the local and the chosen file, or are None."""
     here = f"version {local}" if local else "no file"
     return {
         "installed": f"installed version {chosen}; the previous version was {here}",

@@ -1,4 +1,4 @@
-"""Replay a saved journal: show each event, and what the core decides now. Differences from the saved decisions are marked.
+"""Replay a saved journal: show each event, and what the core decides now. Decisions that differ from the saved ones are marked.
 
 Journals are saved when an invariant is violated, and by `corolistener journal save`. If this program decides
 differently from the program that wrote the file, the step shows both decisions, and the exit status is 1.
@@ -52,8 +52,8 @@ def _frame(entry: Entry, decided: tuple[Action, ...], redacted: bool) -> str:
 
 
 def _block(entry: Entry, decided: tuple[Action, ...], before: int | None) -> Iterator[str]:
-    """Yield the event with the time since the previous event, then the actions. If the replay differs, `-` marks the actions in
-    the journal and `+` marks the new actions."""
+    """Yield the output lines for one step: the event and the time since the previous event, then the actions. If the replay
+    differs, `-` marks the actions in the journal and `+` marks the new actions."""
     yield f"{entry.now} ms" + (f" (+{entry.now - before})" if before is not None else "") + f"  {shown(entry.event)}"
     if decided == entry.actions:
         for action in decided:

@@ -20,8 +20,10 @@ from corolistener.errors import RequestRefused
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
-"""Extra seconds to wait after a change's rollback window has ended. A last-moment rollback needs this time to rewrite
-corosync.conf."""
+"""Extra seconds to wait after the period in which a change can be rolled back.
+
+A rollback that starts at the end of that period needs this time to rewrite corosync.conf.
+"""
 
 
 def run(args: argparse.Namespace) -> int:
@@ -36,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     _require_all(args)
     wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
     # The node with the lowest id stores the new key first, and deletes its rotation state last. This node can therefore
-    # reject a concurrent rotation, and it always has the state that is needed to resume an interrupted rotation.
+    # reject a concurrent rotation, and can always resume an interrupted rotation.
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
 
     def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
@@ -76,7 +78,7 @@ def _require_all(args: argparse.Namespace) -> None:
 
 
 def _tell(node: NodeFacts, wanted: Pull) -> None:
-    """Send a step of the rotation to a node, over the first link that works. Raises RequestRefused."""
+    """Ask a node to perform one step of the key rotation. Tries each of the node's addresses. Raises RequestRefused."""
     reasons = list[str]()
     for address in node.addresses:
         found = compare(replace(wanted, source=address))
@@ -101,7 +103,7 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
 
 
 def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
-    """Restore the value that totem.miss_count_const has in the document `before`.
+    """Reset totem.miss_count_const to its value in the original corosync.conf (`before`).
 
     The master lowers this value while the key is being changed (coroconf/rekey).
     """
@@ -111,7 +113,7 @@ def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
 
 
 def _push(args: argparse.Namespace, document: Document) -> int:
-    """Apply `document` as the new corosync.conf on all nodes. Return the time in ms during which it can be rolled back.
+    """Apply `document` as the new corosync.conf on all nodes. Return how long the change can be rolled back, in ms.
 
     The time is 0 if the change cannot break the ring.
     """

@@ -1,4 +1,4 @@
-"""Run the daemon in the foreground until SIGTERM. systemd starts this."""
+"""Run the daemon in the foreground until SIGTERM. The systemd unit runs this command."""
 
 import argparse
 import contextlib
@@ -9,7 +9,7 @@ from corolistener.cli.verbs import Parser
 
 
 def arguments(parser: Parser) -> None:
-    """This verb has no arguments: the daemon reads everything from the settings."""
+    """This command has no arguments: the daemon reads everything from the settings."""
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""List the programs that are connected to this node's daemon: their ports, and whether they vote on a shutdown."""
+"""List the programs that are connected to this node's daemon. Shows their ports, and whether they can veto a shutdown."""
 
 import argparse
 import json

@@ -1,8 +1,8 @@
 """Simulate a cluster in virtual time, and show what its nodes log and do. The run follows a scenario file or a random seed.
 
-The simulation runs the daemon's real engine and decision code. corosync, disks and programs are simulated, so it needs neither
-root nor corosync, and changes nothing on this machine. The exit status is 1 if the output differs from what the scenario
-expects, or if a safety rule is violated.
+The simulation runs the daemon's real engine and decision code. corosync, disks and programs are simulated, so the command needs
+neither root nor corosync, and changes nothing on this machine. The exit status is 1 if the output differs from what the
+scenario expects, or if a safety rule is violated.
 """
 
 import argparse

@@ -115,7 +115,7 @@ def _version(status: dict[str, Any]) -> str:
 
 
 def _upgrade(level: int, nodes: list[int]) -> str:
-    """Return a sentence that names the members with an older version. These members limit the protocol level to `level`."""
+    """Return a sentence that names the members with an older version. They keep the cluster at protocol version `level`."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
     return f"the cluster uses protocol level {level}, because {who} no higher level yet"
 
@@ -173,7 +173,7 @@ def _config(status: dict[str, Any]) -> str:
 
 
 def _ledger(ledger: dict[str, Any]) -> str:
-    """Show the version of the ledger and its number of VMs. If the ledger is not committed, show the reason."""
+    """Show the ledger's version and the number of VMs in it. If a majority has not stored the ledger, show the reason."""
     text = f"version {ledger['version']}, {vm_words.count(ledger['placements'])} placed"
     if ledger.get("doubt"):  # an older daemon does not send this key
         text += f"; this node is no witness: {ledger['doubt']}"
@@ -189,8 +189,8 @@ def _ledger(ledger: dict[str, Any]) -> str:
 def _owed(debt: dict[str, Any], quorate: bool) -> str:
     """Describe the VMs that may still be running on a lost node.
 
-    If the local node has no quorum, the local node may be the isolated one. The text then calls the other node unreachable
-    instead of gone.
+    If the local node has no quorum, it may itself be isolated. The text then describes the other node as unreachable, not as
+    gone.
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt.get("agent_waits_ms"):  # an older daemon does not send this key

@@ -40,7 +40,10 @@ class Found:
     answers: int = 0
 
     def add(self, who: str, read: Callable[[], Sent]) -> None:
-        """Call `read` to query the store `who`, and merge its answer. If the query fails, record the error in `missing`."""
+        """Query one event store by calling `read`, and merge the answer.
+
+        `who` names the store. If the query fails, record the error in `missing`.
+        """
         try:
             sent = read()
         except CorolistenerError as error:
@@ -85,7 +88,10 @@ class Stores:
         self._silent: list[str] = []
 
     def node(self, node: str) -> int:
-        """Return the id of a node. A node that is no longer in corosync.conf can be given by its id. Raises RequestRefused."""
+        """Return the id of a node. A node that is no longer in corosync.conf can be specified only by its id.
+
+        Raises RequestRefused.
+        """
         return int(node) if re.fullmatch("[0-9]{1,10}", node) else ask.meant(node, list(self.names.items()))
 
     def here(self, question: Question, found: Found | None = None) -> Found:

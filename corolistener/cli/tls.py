@@ -1,4 +1,4 @@
-"""Prepares this node for live migration with TLS. `init`, `join` and `config keygen --tls` do this."""
+"""Prepares this node for live migration with TLS. Used by `init`, `join` and `config keygen --tls`."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -24,8 +24,8 @@ def needed(found: Settings) -> list[Credentials]:
 
 
 def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
-    """Create the certificates, open libvirt's TLS port, and print each step. An administrator's own certificates are kept.
-    `document` is corosync.conf.
+    """Create the certificates, open libvirt's TLS port, and print each step. Certificates installed by an administrator are
+    kept. `document` is corosync.conf.
 
     Returns whether libvirt was restarted to open its TLS port. Raises RequestRefused, ConfigError, EffectError.
     """

@@ -35,10 +35,10 @@ with a real status."""
 def status_from_corosync(why: str) -> Row:
     """Build a partial status from corosync's data. Raises CorolistenerError if corosync cannot be reached.
 
-    `why` is the reason why the daemon is unavailable, and is printed on stderr.
+    `why` explains why the daemon is unavailable, and is printed on stderr.
 
-    The master cannot be derived from corosync's data, because it is not always the node with the highest priority. So each
-    member's role is null (unknown). Without a quorum there is no master, and the role is "-".
+    The master cannot be derived from corosync's data, because the master is not always the node with the highest priority. So
+    each member's role is null (unknown). Without a quorum there is no master, and the role is "-".
     """
     try:
         with Cmap() as cmap, Quorum() as quorum:

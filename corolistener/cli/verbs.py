@@ -60,12 +60,15 @@ VERBS = {
     "let-go": "release the cloud IP, lock files and service after the daemon has stopped permanently",
     "prepare-restart": "keep the cloud IP, lock files and service during the next daemon restart",
 }
-"""Each verb is a module of this package (see `module_of`) with the functions arguments(parser) and run(args) -> exit status."""
+"""The subcommands (verbs). Each is a module of this package (see `module_of`).
+
+The module defines `arguments(parser)`, and `run(args)`, which returns the exit status.
+"""
 EX_USAGE, EX_CONFIG = 2, 78
 FULL = (errno.ENOSPC, errno.EDQUOT)
 PROGRAM = "corolistener"
 CONFIG = "--config"
-"""The --config option may be repeated, because wrapper scripts add it before the user's arguments. Other options with a
+"""The --config option may be repeated, because both a wrapper script and its user may pass it. Other options with a
 value may be given only once."""
 
 
@@ -126,7 +129,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
-    """Make the option `one` mutually exclusive with each of `others`. The `others` may still be combined with each other."""
+    """Forbid combining the option `one` with any option in `others`. The options in `others` can still be used together."""
     for other in others:
         parser.add_mutually_exclusive_group()._group_actions += [one, other]
 
@@ -168,10 +171,13 @@ def complain(message: object) -> None:
 
 
 def run(words: Sequence[str]) -> int:
-    """Run the verb in `words` and return its exit status. Raises SystemExit after --help, --version or an argparse error."""
+    """Run the command line `words` and return the exit status.
+
+    Raises SystemExit after --help, --version or an argparse error.
+    """
     _complaints.clear()
     if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # a terminal that is not UTF-8 cannot show every name
+        sys.stdout.reconfigure(errors="backslashreplace")  # escape characters that the terminal's encoding lacks
     return guarded(lambda: _understood(parser().parse_all(words)))
 
 
@@ -225,7 +231,7 @@ def module_of(verb: str) -> ModuleType:
 
 @contextlib.contextmanager
 def interruptible() -> Iterator[None]:
-    """Make Ctrl-C raise KeyboardInterrupt, so that a verb can clean up. A second Ctrl-C ends the program at once.
+    """Make Ctrl-C raise KeyboardInterrupt, so that a command can clean up. A second Ctrl-C ends the program at once.
 
     Outside this context manager, the first Ctrl-C ends the program (see __main__), because an exception during an import cannot
     be handled.
@@ -235,12 +241,15 @@ def interruptible() -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         raise KeyboardInterrupt
 
-    if signal.getsignal(signal.SIGINT) != signal.SIG_DFL:  # SIGINT is ignored, or this code runs inside another program
+    if signal.getsignal(signal.SIGINT) != signal.SIG_DFL:  # SIGINT is ignored, or the calling program handles it
         yield
         return
 
     def ignored(lost: Any) -> None:
-        """End the program if Python has ignored a KeyboardInterrupt. Python ignores exceptions in destructors and callbacks."""
+        """End the program if Ctrl-C has interrupted a destructor or callback.
+
+        Python would ignore the KeyboardInterrupt there.
+        """
         if lost.exc_type is KeyboardInterrupt:
             signal.raise_signal(signal.SIGINT)
         sys.__unraisablehook__(lost)
@@ -255,7 +264,7 @@ def interruptible() -> Iterator[None]:
 
 
 def parser() -> Parser:
-    """Return the parser for the verb's name and the global options that precede it."""
+    """Return the top-level parser, which reads the global options and the name of the subcommand."""
     width = max(map(len, VERBS))
     verbs = "\n".join(f"  {verb:{width}}  {text}" for verb, text in VERBS.items())
     own = Parser(
@@ -280,7 +289,7 @@ def guarded(verb: Callable[[], int]) -> int:
         try:
             return verb()
         finally:
-            print(end="", flush=True)  # flush here, because at the interpreter's exit we could not report an error
+            print(end="", flush=True)  # flush now, because a write error cannot be reported while the interpreter exits
     except ConfigError as error:
         complain(error)
         return EX_CONFIG

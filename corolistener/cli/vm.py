@@ -80,7 +80,7 @@ def _groups(text: str) -> list[str]:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the action and return its exit status."""
+    """Run the subcommand and return its exit status."""
     actions = (_list, _show, _start, _stop, _move, _move, _set, _forget)
     return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
 
@@ -117,7 +117,7 @@ def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
 
 
 def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
-    """Send a request about the VM to the daemon. Return the node id in the answer, or 0 without a node.
+    """Send a request about the VM to the daemon. Return the node id from the answer, or 0 if the answer names no node.
     Raises RequestRefused."""
     return int(ask.request(args.config, verb, {"vm": args.name, **wanted})["node"] or 0)
 

@@ -1,4 +1,4 @@
-"""Detects when a VM operation has finished. cli/waiting calls these watchers on every poll."""
+"""Detects when a VM operation has finished. cli/waiting calls the classes of this module each time it polls the daemon."""
 
 from collections import Counter
 from typing import Any
@@ -11,18 +11,18 @@ Frame = dict[str, Any]
 MOVES_MOST = 2
 """`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
-"""A wait fails after this number of consecutive polls have reported that a VM cannot be started or moved.
+"""The number of consecutive polls that must report that a VM cannot start or move before the command gives up.
 
 One poll is not enough, because the master may still place the VM on another node.
 """
 OBSTACLES_MOST = 3
-"""`drain` explains why VMs cannot move for at most this number of VMs."""
+"""The maximum number of blocked VMs that `drain` lists, with reasons, in its progress line."""
 UNBEGUN = 40
 """Number of polls to wait for a move to begin. After that, the move counts as failed."""
 
 
 class Vm:
-    """Watches one VM. `before` is its state before the request."""
+    """Watches one VM. `before` is the VM's state before the request."""
 
     def __init__(self, before: Frame, names: dict[int, str]) -> None:
         self.before, self.names, self.name = before, names, before["name"]
@@ -41,8 +41,9 @@ class Vm:
     def hopeless(self, vm: Frame) -> Seen | None:
         """Return a failure result if the VM is not going to run, else None.
 
-        That is the case if the VM is frozen, or if its node has stopped trying to start it. Only start attempts after our
-        request count: their generation is higher than the generation in `before`.
+        That is the case if the VM is frozen, or if its node has stopped trying to start it. Start attempts from before our
+        request are ignored. They are recognized by the VM's generation (a start counter), which is then not higher than in
+        `before`.
         """
         anew = vm["generation"] > self.before["generation"]
         self.given_up = self.given_up + 1 if vm["why"] == "given-up" and anew else 0
@@ -98,7 +99,7 @@ class Moving(Vm):
 
 
 class Draining:
-    """Waits until no VM that should run is left on the node, or until no remaining VM can be moved."""
+    """Waits until all VMs that should be running have left the node, or until the remaining VMs cannot be moved."""
 
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
         self.node, self.name, self.names, self.total = node, vm_words.called(names, node), names, total
@@ -122,7 +123,7 @@ class Draining:
         return self._progress(daemon, left)
 
     def _progress(self, daemon: Client, left: list[dict[str, Any]]) -> Seen:
-        """Report which VMs are moving and which are blocked. Give up if no VM can move for `SURE` consecutive polls."""
+        """Report which VMs are moving and which are blocked. Give up if all VMs are blocked in `SURE` consecutive polls."""
         line = f"{len(left)} of {vm_words.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_words.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         failed = self._failures(left)

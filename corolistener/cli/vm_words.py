@@ -82,7 +82,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
 
 
 def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
-    """Yield the VM's problems on individual nodes: failures to run or to migrate, and unexpected instances."""
+    """Yield the VM's problems on each node: failed starts or migrations, crashes, and unexpected instances."""
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
         yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
@@ -97,7 +97,7 @@ def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
 
 
 def _relocation_problems(vm: Frame) -> Iterator[str]:
-    """Yield the reasons why the VM cannot start on another node with its current definition."""
+    """Yield the reasons why the VM, as currently defined, cannot start on another node."""
     if unkept := vm.get("unkept"):  # an older daemon does not send this key
         elsewhere = "another node would start it from an older definition" if vm["definition"] else "not relocatable"
         yield f"{elsewhere}: its definition cannot be stored: {unkept}"
@@ -108,7 +108,7 @@ def _relocation_problems(vm: Frame) -> Iterator[str]:
 
 
 def owed(vm: Frame) -> str:
-    """Return the reason why a VM that should run does not run."""
+    """Return the reason why a VM is down although it should be running."""
     words = render.word(render.OWED, vm["why"])
     if vm.get("agent_said"):  # an older daemon does not send this key
         words += f"; its fence agent failed: {vm['agent_said']}"

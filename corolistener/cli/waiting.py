@@ -32,7 +32,8 @@ Look = Callable[[Client], Seen]
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
     """Add the options --wait, --no-wait and --timeout.
 
-    `instead` lists the arguments that conflict with these options, such as --dry-run, which starts no operation.
+    `instead` lists the arguments that cannot be combined with these options. An example is --dry-run, which has nothing to wait
+    for.
     """
     wait = parser.add_argument(
         "--wait", action="store_true", default=True, help="wait until the operation finishes (the default)"
@@ -63,8 +64,8 @@ def _seconds(text: str) -> float:
 
 
 def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
-    """Poll with `look` until the operation ends, at most `args.timeout` seconds. Returns the exit status. Raises ClientError if
-    the daemon cannot be reached. `hint` tells the user how to see the state later."""
+    """Call `look` repeatedly until the operation ends or `args.timeout` seconds have passed. Returns the exit status. Raises
+    ClientError if the daemon cannot be reached. `hint` tells the user how to see the state later."""
     if not args.wait:
         return 0
     with ask.reader(args.config) as daemon:
@@ -72,7 +73,10 @@ def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
 
 
 def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
-    """Poll like `wait`, but without opening a session with the daemon. Exceptions from `look` propagate to the caller."""
+    """Call `look` repeatedly until the operation ends.
+
+    Unlike `wait`, this does not connect to the daemon. Exceptions from `look` propagate to the caller.
+    """
     ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("started")
     try:
         while True:

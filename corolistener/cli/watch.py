@@ -1,4 +1,4 @@
-"""`--watch`: repeats a listing until Ctrl-C, and prints it whenever it has changed."""
+"""`--watch`: repeats a listing until Ctrl-C, and prints the output whenever it changes."""
 
 import argparse
 import contextlib

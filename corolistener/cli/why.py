@@ -1,7 +1,7 @@
 """Explain the choice of master, the placement of a VM or the state of a node, and what would change the decision.
 
-The explanations are computed by the daemon's own rules. Each change is saved in the event history, so that --at can explain a
-past state.
+The explanations use the same rules as the daemon's decisions. Each change of state is saved in the event history, so that --at
+can explain a past state.
 """
 
 import argparse
@@ -25,7 +25,7 @@ Frame = dict[str, Any]
 class Facts(NamedTuple):
     """The current or past state of the cluster, in the format of daemon/overview.
 
-    `vm` is the VM that the user asks about. It is None if the question is not about a managed VM.
+    `vm` is the VM that the user asks about. `vm` is None if the user does not ask about a managed VM.
     """
 
     cluster: Frame
@@ -64,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
             cluster, nodes = overview(daemon.status(), daemon.request("vms", {"most": 0})["nodes"])
         facts = Facts(cluster, nodes, ask.vm(args.config, vm) if vm is not None else None)
     for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
-        print(one_line(line), flush=True)  # flush, because computing the next line can block on other nodes
+        print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
 
 

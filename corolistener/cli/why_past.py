@@ -25,7 +25,7 @@ NEWEST = 200
 
 
 def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
-    """Return the most reliable record of the cluster's state at `time`, and a heading that names the recording node.
+    """Return the most reliable record of the cluster's state at `time`, and a heading that names the node that recorded it.
 
     If this node was down or had no quorum at that time, the other nodes are queried too. Raises RequestRefused if no node has a
     record.
@@ -46,7 +46,7 @@ def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]
 def _worth(past: Past) -> tuple[object, ...]:
     """Return a sort key that ranks past states by reliability. The state with the newest primary view ranks highest.
 
-    Quorum is deliberately ignored: a node that shows quorum may have died before it could record the loss of quorum.
+    The recorded quorum is ignored, because a node may have died before it could record a loss of quorum.
     """
     return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
@@ -80,8 +80,10 @@ def last_master(config: str | None, until: datetime | None, master: int | None) 
 
 
 def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
-    """Yield lines that describe the decision that placed a VM on its node. Only the master that made the decision recorded
-    it."""
+    """Yield lines that describe the decision that placed a VM on its node.
+
+    The decision is recorded only on the node that was master at that time.
+    """
     found = _events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
     if found is None:
         return

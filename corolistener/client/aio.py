@@ -7,7 +7,7 @@
         async for event in cluster.events():
             print(event, await cluster.quorate())
 
-Several tasks may use one session, with at most 16 requests at a time. No events or messages are lost when a call is
+Several tasks may share one session. At most 16 requests can be pending. No events or messages are lost when a call is
 cancelled. Cancelling barrier() withdraws this node from the barrier. Any other cancelled request may still take effect.
 """
 
@@ -48,10 +48,10 @@ async def _connected(link: Link) -> Client:
 
 
 def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
-    """Wrap a generator from client/calls in a coroutine method that runs the generator to completion."""
+    """Convert a generator from client/calls into a coroutine method. The method runs the generator to completion."""
 
     async def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        # Always yield to the event loop, so that repeated calls that finish at once cannot starve other tasks.
+        # Always yield to the event loop. Otherwise, a loop of calls that never wait would starve other tasks.
         await asyncio.sleep(0)
         steps = call(self._link, *args, **kwargs)
         try:
@@ -68,7 +68,7 @@ def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concate
 
 
 class Client:
-    """A session from connect() or connect_admin(), and an asynchronous context manager. It belongs to one event loop."""
+    """A session, as returned by connect() or connect_admin(). Supports `async with`. Use it in only one event loop."""
 
     def __init__(self, link: Link) -> None:
         self._link, self._loop = link, asyncio.get_running_loop()

@@ -37,13 +37,16 @@ def _ask(
     takes_s: float | None = 0,
     on_progress: Callable[[dict[str, Any]], None] | None = None,
 ) -> Steps[dict[str, Any]]:
-    """Send a request and return the answer. `takes_s` seconds are added to the session's timeout; None means no timeout."""
+    """Send a request and return the answer.
+
+    The timeout is the session's timeout plus `takes_s` seconds. If `takes_s` is None, there is no timeout.
+    """
     number = link.last_id = link.last_id + 1
     try:
         link.unsent += encode({"id": number, "verb": verb, "args": args})
     except FrameError as error:
         raise link.fail(str(error)) from None
-    if takes_s is not None and link.unflushed:  # earlier messages may be waiting for the ring, and delay this request
+    if takes_s is not None and link.unflushed:  # earlier messages may still be queued, and delay this request
         takes_s += RING_S
     frames = link.answers[number] = deque()
     try:
@@ -93,12 +96,12 @@ def quorate(self: Link) -> Steps[bool]:
 
 
 def nodes(self: Link) -> Steps[list[Node]]:
-    """Return all nodes that are configured or were seen, and the quorum device. In libcman: cman_get_nodes."""
+    """Return all configured nodes, any other nodes seen in the ring, and the quorum device. In libcman: cman_get_nodes."""
     return [Node(**each) for each in (yield from _ask(self, "nodes", {}))["nodes"]]
 
 
 def node(self: Link, node: int | str | None = None) -> Steps[Node]:
-    """Return the node with this id or name; by default this node. Refusal: no-such-node. In libcman: cman_get_node."""
+    """Return the node with the given id or name (default: the local node). Refusal: no-such-node. In libcman: cman_get_node."""
     wanted = (yield from info(self)).node if node is None else node
     known = yield from nodes(self)
     for each in known:
@@ -122,7 +125,8 @@ def subscribe(self: Link, voter: bool = True) -> Steps[None]:
 
 
 def next_event(self: Link, timeout: float | None = None, messages: bool = False) -> Steps[Event | None]:
-    """Return the next event, or None after `timeout` seconds. Subscribes as a voter, unless subscribe() was called.
+    """Return the next event, or None after `timeout` seconds. Unless subscribe() was called before, this call subscribes the
+    session to events, and the program must then vote on shutdowns.
 
     If `messages` is True, port messages are returned too. Events and messages are then returned in order of arrival.
     """
@@ -159,7 +163,8 @@ def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
 
 
 def bind(self: Link, port: int) -> Steps[None]:
-    """Listen on a port (1 to 255) until unbind() or the end of the session. Returns once the port is announced on the ring.
+    """Listen on a port (1 to 255) until unbind() or the end of the session. Returns once the cluster is informed of the
+    listener.
 
     Refusals: address-in-use, disallowed, no-corosync, timeout (60 s). In libcman: cman_start_recv_data.
     """
@@ -191,8 +196,8 @@ def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> S
     call returns once the message is written to the daemon's socket, which can take time if the ring is busy. Use flush() to
     wait for delivery.
 
-    Refusals: bad-request, no-such-node (for a name), and any refusal of flush() if an earlier message was refused. In libcman:
-    cman_send_data.
+    Refusals: bad-request, no-such-node (for a name), and the refusals listed for flush() if an earlier message was refused. In
+    libcman: cman_send_data.
     """
     if type(port) is not int or not 1 <= port <= PORT_MOST:
         raise RequestRefused("bad-request", f"port: expected a whole number from 1 to {PORT_MOST}, found {port!r}")
@@ -243,7 +248,7 @@ def barrier(self: Link, name: str, count: int | None = None, timeout: float | No
     number = self.last_id + 1
     try:
         return list((yield from _ask(self, "barrier", args, None if timeout is None else max(0, timeout)))["nodes"])
-    except GeneratorExit:  # the caller was interrupted or cancelled: the other nodes must not count this node
+    except GeneratorExit:  # the caller was interrupted or cancelled, so withdraw this node from the barrier
         self.cancel(number)
         raise
 
@@ -276,8 +281,8 @@ def register_quorum_device(self: Link, name: str, votes: int | None = None) -> S
 def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
     """Admin: cast or withhold the quorum device's votes. The votes expire after quorum.device.timeout ms (default 10,000).
 
-    Returns False if the poll was ignored because the ring has changed since the last poll. In that case, decide again for the
-    new ring and repeat the poll. Never vote on both sides of a partition.
+    Returns False if the call was ignored because the ring has changed since the previous call. In that case, decide whether to
+    vote for the new ring, and call this method again. Never vote on both sides of a partition.
 
     Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
     """
@@ -298,7 +303,7 @@ def quorum_device(self: Link) -> Steps[QuorumDevice | None]:
 def set_expected(self: Link, votes: int) -> Steps[int]:
     """Admin: set the expected votes, like `corolistener expected`. Returns the resulting version of corosync.conf.
 
-    Refusals: bad-request, unsafe, disallowed, and the refusals of a change of corosync.conf. In libcman:
+    Refusals: bad-request, unsafe, disallowed, and those that any change of corosync.conf can cause. In libcman:
     cman_set_expected_votes.
     """
     return int((yield from _ask(self, "expected", {"votes": votes}, None))["version"])
@@ -322,7 +327,7 @@ def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) ->
 
 
 def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None]:
-    """Admin: take this node out of the ring after a vote of the local programs, like `corolistener leave`.
+    """Admin: take this node out of the ring unless a local program vetoes it, like `corolistener leave`.
 
     If `removed` is True, the expected votes are lowered too. If `forced` is True, vetoes are ignored.
     Refusals: vetoed, busy, unsafe, disallowed. In libcman: cman_shutdown.
@@ -333,7 +338,7 @@ def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None
 def reload(self: Link) -> Steps[int]:
     """Admin: distribute this node's corosync.conf to all members, like `corolistener version -r`. Returns the file's version.
 
-    Refusals: not-newer (config_version is too low), and the refusals of any change to corosync.conf.
+    Refusals: not-newer (config_version is too low), and those that any change of corosync.conf can cause.
     In libcman: cman_set_version.
     """
     return int((yield from _ask(self, "reload", {}, None))["version"])

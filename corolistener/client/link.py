@@ -33,7 +33,7 @@ AGAIN_S = 0.01
 """Seconds between two attempts to connect while the daemon's queue of connections is full."""
 READ, READS = 1 << 16, 16
 KEPT_MOST, KEPT_COST = 256 << 20, 400
-"""The maximum total size in bytes of the queued events and messages, and the overhead in bytes that is added per entry."""
+"""KEPT_MOST limits the total size of the queued events and messages. KEPT_COST is the overhead per entry. Both are in bytes."""
 
 
 class ClientError(CorolistenerError):
@@ -113,7 +113,7 @@ class Link:
     def arrival(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
         """Like until(), but if the timeout expires in the middle of a frame, also wait for the rest of that frame.
 
-        The caller expects an event in this case, because the first part of the frame made fileno() readable.
+        The first part of the frame has made the descriptor from fileno() readable, so the caller expects an event.
         """
         if not (yield from self.until(condition, timeout_s)) and self._decoder.held:
             begun = self._frames
@@ -131,7 +131,7 @@ class Link:
     def _write(self) -> bool:
         try:
             count = self.socket.send(self.unsent, socket.MSG_NOSIGNAL) if self.unsent else 0
-        except OSError:  # the socket is full, or the daemon has closed it and sent the reason in its last frame
+        except OSError:  # the send buffer is full, or the daemon has closed the socket (its last frame says why)
             return False
         del self.unsent[:count]
         return count > 0
@@ -180,7 +180,7 @@ class Link:
         return len(self.events) + len(self.messages)
 
     def take(self, queue: deque[tuple[int, Event]] | None = None) -> Event:
-        """Remove and return the oldest entry of `queue`, or of both queues."""
+        """Remove and return the oldest entry of `queue`. If `queue` is None, choose the oldest of all events and messages."""
         if queue is None:
             queue = min(filter(None, (self.events, self.messages)), key=lambda each: each[0][0])
         _, event = queue.popleft()
