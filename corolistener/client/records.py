@@ -79,7 +79,7 @@ class QuorumDevice(SimpleNamespace):
 
 
 class Event(SimpleNamespace):
-    """A notification that the daemon sends without a request. To tell events apart, check `kind` or the subclass."""
+    """A notification that the daemon sends on its own initiative. To tell events apart, check `kind` or the subclass."""
 
     kind: str
 
@@ -129,7 +129,9 @@ class PortClosed(Event):
 
 
 class TryShutdown(Event):
-    """Kind "TRY_SHUTDOWN": this node was asked to leave. A voter must call reply_shutdown() within `deadline_ms` milliseconds.
+    """Kind "TRY_SHUTDOWN": this node was asked to leave the cluster.
+
+    A program that votes on shutdowns (a voter) must call reply_shutdown() within `deadline_ms` milliseconds.
 
     - `forced`: True if the node leaves regardless of the answers.
     - `removed`: True if the cluster's expected votes will be lowered.
@@ -163,7 +165,7 @@ class Master(Event):
 
 
 class SendRefused(Event):
-    """Kind "SEND_REFUSED": the daemon has refused a message.
+    """Kind "SEND_REFUSED": the daemon has refused a message from this program.
 
     The next send() or flush() raises RequestRefused with this `code` and `reason`.
     """
@@ -174,8 +176,10 @@ class SendRefused(Event):
 
 
 class Slow(Event):
-    """Kind "SLOW": this program reads too slowly. Its backlog has reached half the limit. At the limit, the daemon ends the
-    session."""
+    """Kind "SLOW": this program reads events too slowly, and its backlog has reached half the limit.
+
+    The daemon ends the session if the backlog reaches the limit.
+    """
 
     kind = "SLOW"
 

@@ -25,11 +25,13 @@ POLL_MOST_S = 86_400
 
 
 def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
-    """Return a session on the client socket, for root and `[control] group`. Raises ClientError. In libcman: cman_init.
+    """Return a session on the client socket, which is open to root and to the group in `[control] group`.
+
+    Raises ClientError. In libcman: cman_init.
 
     - `run_dir`: the daemon's run directory (`[paths] run`).
     - `timeout_s`: the timeout in seconds for an answer from the daemon.
-    - `name`: the name that operators see for this voter or listener. The default is the program's name.
+    - `name`: the name that operators see for this program. The default is the program's name.
     """
     return Client(f"{run_dir}/{CLIENT}", timeout_s, name)
 
@@ -43,7 +45,10 @@ def connect_to_read(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) 
 
 
 def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
-    """Return a session on the admin socket, for root. Admin sessions do not support events or ports. Raises ClientError."""
+    """Return a session on the admin socket, which is open only to root.
+
+    Admin sessions do not support events or ports. Raises ClientError.
+    """
     return Client(f"{run_dir}/{ADMIN}", timeout_s)
 
 
@@ -71,9 +76,9 @@ def _blocking(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concat
 class Client:
     """A session with the daemon, usable as a context manager. Only one thread may use a session at a time.
 
-    Every method can raise ClientError, which ends the session. The "Refusals" that a method lists are codes of RequestRefused,
-    which leaves the session usable. In addition, any request can be refused with bad-request for an invalid argument, or with
-    not-permitted if the session uses the wrong socket.
+    Every method can raise ClientError, which ends the session. Some methods list "Refusals", which are codes of the exception
+    RequestRefused. The session stays usable after a refusal. In addition, any request can be refused with bad-request for an
+    invalid argument, or with not-permitted if the session uses the wrong socket.
     """
 
     def __init__(self, path: str, timeout_s: float = SILENCE_S, name: str | None = None) -> None:
@@ -116,16 +121,18 @@ class Client:
     def events(self, timeout: float | None = None, messages: bool = False) -> Iterator[Event]:
         """Return an iterator that calls next_event(). It stops if no event arrives for `timeout` seconds (default: no limit).
 
-        Subscribes as a voter, unless subscribe() was called. The loop body may call any method of the client.
+        Unless subscribe() was called, the session subscribes as a voter, which must answer shutdown requests. The loop body may
+        call any method of the client.
         """
         self.subscribe()
         return iter(lambda: self.next_event(timeout, messages), None)
 
     def fileno(self) -> int:
-        """Return a file descriptor for select, poll or epoll, which stays the same until close(). In libcman: cman_get_fd.
+        """Return a file descriptor for select, poll or epoll. It does not change until close(). In libcman: cman_get_fd.
 
-        The descriptor is readable exactly when dispatch() would deliver an event or a message, or raise ClientError. This
-        includes data that another call has already read from the socket. Do not read from the descriptor or close it.
+        The descriptor is readable exactly when dispatch() would deliver an event or a message, or raise ClientError. This holds
+        even if another call has already moved the data from the socket to a buffer. Do not read from the descriptor or close
+        it.
         """
         return self._link.fileno()
 

@@ -1,7 +1,7 @@
 """Performs the core's actions on corosync.conf (the `config` lane), and reads the facts that the core needs from the file.
 
 Only PrepareConfig interprets a change; the other actions just copy bytes that the members agreed on. Files are accessed through
-a Store, which is a directory in the daemon and in memory in the simulator.
+a Store, which uses a directory in the daemon. The simulator's Store keeps the files in memory.
 """
 
 import hashlib
@@ -82,7 +82,7 @@ class Store(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A changed corosync.conf that does not contain its new version number yet.
+    """A changed corosync.conf whose config_version is not updated yet.
 
     - `label`: the name of the file in error messages.
     - `version`: the config_version that the file will get.
@@ -119,7 +119,7 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
 
 def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     base, text = store.load()
-    edited = PushText(text)  # an operator may have edited the local file in place and then pushed it
+    edited = PushText(text)  # the change that an operator sends by editing the local file in place and pushing it
     if base.id != action.base and action.change != edited:
         return Outcome(Result.FAILED, why=_differs(store, me, base, action.base))
     draft = _drafted(store, action, base, text)
@@ -186,7 +186,8 @@ def _check_length(text: bytes, label: str) -> None:
 def _pushed_version(text: bytes, present: int) -> int:
     """Return the config_version of a pushed file. `present` is the version that is in effect.
 
-    Raises ConfigError if the pushed version is too far ahead, or is stale because the cluster's file has changed meanwhile.
+    Raises ConfigError if the pushed version is too far above `present`, or below it. A lower version means that the cluster's
+    file has changed since the operator fetched it.
     """
     _check_length(text, PUSHED)
     document = parse(text, PUSHED)

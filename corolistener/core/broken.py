@@ -1,8 +1,7 @@
-"""The mode of a node after an invariant violation (safety.md, rule 10): the node only keeps its VMs suspended.
+"""After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety.md, rule 10).
 
-A broken node feeds the watchdog while all VMs are confirmed suspended. It ignores all messages from members, so the message
-that broke the core cannot break this mode too. If such a message reaches every node, all VMs are suspended and no node is
-reset.
+A broken node feeds the watchdog while all VMs are confirmed suspended. It ignores all messages from members, because such a
+message may have caused the violation. If such a message reaches every node, all VMs are suspended and no node is reset.
 
 A broken daemon leaves the group, so the daemons that remain in the group are not broken. This mode tracks those daemons,
 because they may start this node's VMs elsewhere.
@@ -72,9 +71,9 @@ class Broken:
     - `hypervisor`: True if the node can have VMs.
     - `known`: True if the hypervisor answers and has listed its instances.
     - `placed`: the UUID of each VM in the ledger.
-    - `worthless_ms`: how long a quorum of other daemons must be in the group, without a gap, before those daemons may start the
-      VMs that are suspended here; None if they never may. After that time the suspended memory counts as outdated. This node
-      then destroys its instances of the VMs in `placed`, to release their image locks.
+    - `worthless_ms`: how long the other daemons must have a quorum, without a gap, before they may restart this node's
+      suspended VMs elsewhere; None if they never may. After that time the suspended memory counts as outdated. This node then
+      destroys its instances of the VMs in `placed`, to release their image locks.
     """
 
     out: Out
@@ -97,7 +96,7 @@ class Broken:
     releasing: dict[Ticket, Release] = field(default_factory=dict)
     """The actions in flight that release the master's duties."""
     again: list[Release] = field(default_factory=list)
-    """Failed actions to release a duty. They are retried at `again_at`, because other nodes rely on the service stopping."""
+    """Release actions that failed. They are retried at `again_at`, because other nodes expect the service to stop."""
     again_at: Instant = Instant(0)
     deadline: Instant | None = None
 
@@ -165,8 +164,8 @@ class Broken:
     def _changed(self, name: VmName, observed: ObservedInstance | None) -> None:
         """Record a changed instance.
 
-        A new instance is suspended once, even if it is already reported as suspended. It may be an incoming migration, which
-        would start to run by itself when all its memory has arrived.
+        A new instance gets one suspend action, even if it is reported as suspended. The instance may be an incoming migration,
+        which would start to run by itself when all its memory has arrived.
         """
         if observed is None or self._foreign(observed):
             self.held.pop(name, None)
@@ -206,7 +205,7 @@ class Broken:
         each.stopping = False
 
     def _drop_again(self, now: Instant) -> None:
-        """Remove the cloud IP that another program has put on this node. The removal is queued like a failed release."""
+        """Queue the removal of the cloud IP in `again`, because another program has added the address to this node."""
         if self.dropping is not None and self.dropping not in self.again:
             self.again.append(self.dropping)
             self.again_at = Instant(now + RELEASE_AGAIN_MS)

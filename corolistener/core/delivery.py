@@ -1,4 +1,4 @@
-"""Passes each delivered message of a member to the part of the core that handles it."""
+"""Dispatches each message from a member to the responsible part of the core."""
 
 from typing import assert_never
 

@@ -12,7 +12,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def say(s: State, fact: HelloDue, now: Instant) -> None:
-    """Send a Hello. Mark the inventory and the file version in the Hello as sent, so that no separate message repeats them."""
+    """Send a Hello. It contains the VM inventory and the corosync.conf version, so mark both as already reported."""
     told = inventory.inventory(s.instances, s.replica.ledger, s.me, s.definitions.refused, unlisted.named(s))
     s.instances.tell(told)
     s.local_file.announced()

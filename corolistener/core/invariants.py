@@ -1,6 +1,8 @@
 """Invariants of one node. They are checked after every step, in production too.
 
-Invariants across nodes (one master per ring, the service runs once) need data of all nodes: the simulator checks them."""
+Only the simulator checks invariants across nodes (one master per ring, the service runs only once), because these checks need
+data from all nodes.
+"""
 
 from collections.abc import Callable
 
@@ -80,10 +82,11 @@ def _versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
 
 
 def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | None:
-    """Check that a VM starts or resumes only if this node has a lease, the VM has a committed placement on this node, and the
-    cluster is not in panic.
+    """Check the conditions for starting or resuming a VM.
 
-    An unmanaged VM needs no placement: this node may resume such a VM to undo its own suspension (`rogues.amends`).
+    This node must have a lease, the VM must have a committed placement on this node, and the cluster must not be in panic.
+
+    An unmanaged VM needs no placement: this node may resume such a VM if this node suspended it (`rogues.amends`).
     """
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):
@@ -94,7 +97,7 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
 
 
 def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -> str | None:
-    """Return the evidence that one action violates `_runs_where_placed`, or None."""
+    """Return a description of how this action violates `_runs_where_placed`; None if the action is allowed."""
     name = action.vm.name if isinstance(action, StartVm) else action.name
     row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
     if row is None and instance is not None:
@@ -170,7 +173,7 @@ CHECKS: dict[str, Check] = {
 
 
 def check(core: Core, actions: list[Action], before: Mode, now: Instant) -> None:
-    """Check one step from mode `before`. Raises InvariantViolation for the first invariant that does not hold."""
+    """Check the invariants after a step that began in mode `before`. Raises InvariantViolation for the first violation."""
     s = core.state
     for name, holds in (CHECKS if actions else STANDING).items():
         evidence = holds(s, actions, now)

@@ -1,4 +1,4 @@
-"""Operator requests that change corosync.conf, from the request to its answer."""
+"""Handles operator requests to change corosync.conf: sends them to the master, checks them, and answers them."""
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
@@ -46,7 +46,7 @@ def cause_of(change: Change) -> Cause:
 
 
 def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
-    """Send an operator request to the master. Refuse it if there is no quorum or no master, or if its text is too long."""
+    """Send an operator request to the master. Refuse the request if there is no quorum or master, or its text is too long."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
@@ -109,7 +109,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
 
 
 def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
-    """Return how many votes the new file adds to or removes from nodes that remain in the nodelist (decisions/0040)."""
+    """Return the total change of votes that the new file makes, counting only nodes in both nodelists (decisions/0040)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 
@@ -121,7 +121,7 @@ def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
-    """Return the reply fields `votes` (present) and `needed` if the loss of one more vote would break quorum.
+    """Return the reply fields `votes` (votes present) and `needed` (votes for quorum) if losing one vote would break quorum.
 
     Return () if there is a spare vote, or if the cluster has only one vote.
     """
@@ -133,8 +133,8 @@ def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ..
 def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
     """Return (votes of the members, all votes) for the nodelist in which the members' majority is smallest.
 
-    The nodelist of `cluster` and the nodelists in `more` are compared. Nodes that are recorded in the ledger count too, even if
-    they are not listed (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough.
+    The candidates are the nodelist of `cluster` and the nodelists in `more`. Nodes in the ledger count too, even if no nodelist
+    contains them (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough.
     """
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))

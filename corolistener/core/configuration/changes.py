@@ -1,4 +1,5 @@
-"""Tracks the corosync.conf in force and its changes. A change can be offered, on probation or withdrawn.
+"""Tracks the corosync.conf in force and its changes. A change is offered to the members, and can be withdrawn. After its
+commit, a change can be on probation: it is rolled back if a node or quorum is lost.
 
 This state is updated by delivered messages, so it is identical on all members of a view.
 """
@@ -18,7 +19,8 @@ class Probation:
     - `added`: the nodes that the change added. Losing such a node causes no rollback, because a new node is expected to start
       and restart corosync at this time.
     - `only_adds`: True if the change only added nodes. Such a change is kept when quorum is lost. A rollback would not restore
-      quorum, because the added nodes' votes count until the nodes are proven off. Starting the added nodes can restore quorum.
+      quorum, because the votes of the added nodes count until there is a proof that these nodes are off. Starting the added
+      nodes can restore quorum.
     """
 
     config: ConfigId
@@ -42,7 +44,7 @@ class Rollback:
 class WithdrawnFile:
     """A withdrawn configuration file.
 
-    - `until`: before this time, a node that still has the file is assumed to be removing it.
+    - `until`: the end of the time that nodes get to replace the withdrawn file with the previous file.
     - `tries`: the number of attempts to remove the file on this node.
     """
 
@@ -82,5 +84,5 @@ class Changes:
     """The last rollback. It is only shown to operators, and is lost when the daemon exits."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
-        """Return whether this file was withdrawn. The cluster must not adopt it from a node that failed to remove it."""
+        """Return whether this file was withdrawn. The cluster must not adopt such a file, even if a node still has it."""
         return self.withdrawn is not None and self.withdrawn.config == config

@@ -24,13 +24,13 @@ RELOAD_AGAIN_MS = 30_000
 
 
 def corosync_gone(s: ConfigurationScope, fact: CorosyncGone, now: Instant) -> None:
-    """Drop the offer and stop sending this node's file: without corosync no message is delivered."""
+    """Drop the offered corosync.conf and stop sending the local file, because no message is delivered without corosync."""
     s.changes.offer = None
     s.local_file.disconnected()
 
 
 def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
-    """Stop sending this node's file. Members that still need it request it again."""
+    """Stop sending this node's corosync.conf, because the message was lost. Members that need the file request it again."""
     s.local_file.serving = None
 
 
@@ -78,7 +78,7 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
         and mine.cluster is not None
         and mine.cluster.id == s.local_file.file
     ):
-        return Probation(mine.cluster.id, mine.base, until)  # the master stores the file before it offers it
+        return Probation(mine.cluster.id, mine.base, until)  # the master stores the file before sending the offer
     if offer is None or not offer.asked_by or offer.cause == Cause.NODE_EDITED.value or offer.config != s.local_file.file:
         return None
     return None if offer.harmless else Probation(offer.config, offer.base, until)
@@ -119,7 +119,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
 
 
 def _forget_failed_rollback(s: ConfigurationScope) -> None:
-    """Clear the record of a rollback that never ran, if a different change now replaces the file.
+    """Clear `last_rollback` if that rollback never ran and a different change now replaces the file.
 
     Otherwise the status would mistake the new file for a completed rollback.
     """
@@ -147,7 +147,8 @@ def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
 def transaction(s: ConfigurationScope, now: Instant) -> None:
     """Fetch the corosync.conf that this node needs. On the master, start the next change.
 
-    Repairs come first, then the priority swap after a takeover, then operator requests."""
+    The master first repairs differing files, then swaps priorities after a takeover, then handles operator requests.
+    """
     offered = s.changes.offer.config.version if s.changes.offer is not None else 0
     versions = [
         s.local_file.file.version,
@@ -248,11 +249,11 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
 
 
 def _swap_priorities(s: ConfigurationScope) -> None:
-    """After a takeover, give the new master the highest priority, unless its service fails to start."""
+    """After a takeover, give the new master the highest priority, unless the service fails to start on that master."""
     if s.elected.first == s.me:
         return  # the first election after cluster startup is not a takeover: higher-priority nodes may still be booting
     if s.duties.service_fails:
-        return  # keep the priorities, so that a returning node can become master and try the service
+        return  # keep the priorities, so that a returning node can become master and try to start the service
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:
@@ -260,7 +261,7 @@ def _swap_priorities(s: ConfigurationScope) -> None:
 
 
 def report(s: ConfigurationScope) -> None:
-    """Report this node's file to the other members if it has changed."""
+    """If this node's corosync.conf has changed, report the change to the other members."""
     if s.me in s.group.peers and (stored := s.local_file.tell()) is not None:
         s.out.do(Multicast(stored))
 

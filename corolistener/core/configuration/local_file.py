@@ -25,15 +25,16 @@ BUMP_AGAIN_MS = 30_000
 
 
 class Meaning(Enum):
-    """The master's next step, which depends on the corosync.conf on its own disk."""
+    """How the corosync.conf on the master's disk compares with the other members' files. This determines the next step."""
 
     IN_FORCE = "nothing"
     """The master's file is in force. No member has a newer file, or a different file with the same version."""
     NEXT = "offer it"
     """The master's file is newer than the file in force, so the master distributes it to all members."""
     DIVERGED = "offer it anew"
-    """The master distributes its file to all members with a new version number. Either the versions do not show which file is
-    newer, or this node cannot get the newer file."""
+    """The master distributes its file to all members with a new version number. This happens if the versions do not show which
+    file is newer, or if the master cannot fetch the newer file.
+    """
     OUTDATED = "wait"
     """The master's file must be replaced first: the master fetches a newer file, or undoes a withdrawn change."""
 
@@ -100,7 +101,7 @@ class LocalFile:
 
     @property
     def busy(self) -> bool:
-        """True while the file is being written. Its content is known only after the write has ended."""
+        """True while corosync.conf is being written. The file's content is unknown until the write ends."""
         return self.install is not None or self.withdraw is not None
 
     def loaded(self, version: int) -> None:
@@ -112,7 +113,7 @@ class LocalFile:
         self.told = Stored(self.file, self.running)
 
     def tell(self) -> Stored | None:
-        """Return the state of this node's file if it has not been reported to the other members yet, else None."""
+        """Return a report about this node's corosync.conf for the other members; None if they already have that report."""
         now = Stored(self.file, self.running)
         if self.busy or now == self.told:
             return None
@@ -120,9 +121,10 @@ class LocalFile:
         return now
 
     def found(self, cluster: Cluster) -> bool:
-        """Record a corosync.conf that was changed outside the daemon. Return True if it becomes this node's new file.
+        """Record a corosync.conf that was changed outside the daemon. Return True if this node accepts the changed file.
 
-        A write in flight may overwrite the changed file. In that case, return False and use the file only if the write fails.
+        A write in flight may overwrite the changed file. In that case the result is False, and the changed file is accepted
+        later only if the write fails.
         """
         self.seen = cluster if self.busy else None
         if self.busy or cluster.id == self.file:
@@ -172,7 +174,7 @@ class LocalFile:
     def withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
         """Restore the file that this node had before the withdrawn offer.
 
-        This is safe even while the offered file is still being written, because the lane runs both actions in order.
+        This is safe even while the offered file is still being written, because the write and the restore run in order.
         """
         if self.withdraw is None and (self.file == config or self.writing == config):
             self._take_back(config, base, out)
@@ -182,7 +184,7 @@ class LocalFile:
         out.do(WithdrawConfig(self.withdraw, config, base))
 
     def roll_back_alone(self, base: ConfigId, members: tuple[NodeId, ...], out: Out) -> None:
-        """Undo an administrator's change after a loss of quorum. Without a master, each node writes the same file itself."""
+        """Undo an administrator's change after a loss of quorum. There is no master, so each node restores its own file."""
         out.note(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
         self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))

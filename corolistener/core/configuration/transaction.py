@@ -1,8 +1,9 @@
 """The master's side of a configuration transaction: one change of corosync.conf on all members.
 
-prepare (compute the text) -> install (on the master's disk) -> offer -> wait until each member has stored it or cannot ->
-reload -> commit. An offer is withdrawn if no quorum stored it or if corosync refuses to reload. If a master dies during a
-transaction, some members may already have the new file. The next master then completes the change."""
+prepare (compute the text) -> install (on the master's disk) -> offer -> wait until each member has stored the file or reported
+a failure -> reload -> commit. An offer is withdrawn if no quorum stored it or if corosync refuses to reload. If a master dies
+during a transaction, some members may already have the new file. The next master then completes the change.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -114,7 +115,7 @@ class Transaction:
         self._offer(members, now, timing, out)
 
     def abandon(self) -> None:
-        """Drop the transaction, because this node is no longer master. The new master completes it."""
+        """Drop the transaction, because this node is no longer master. The new master completes the change."""
         self.stage, self.request, self.cluster, self.ticket = Stage.IDLE, None, None, None
         self.queue.clear()
 
@@ -138,7 +139,7 @@ class Transaction:
     def settle(
         self, files: Mapping[NodeId, ConfigId], local_file: LocalFile, quorum: Quorum, now: Instant, timing: Timing, out: Out
     ) -> None:
-        """Advance the transaction if the current wait is over: for the master's own write, or for the members' answers."""
+        """Move the transaction to its next stage once the master has written the file, or the members have answered."""
         if self.stage is Stage.INSTALLING and not local_file.busy:
             self._installed(files, local_file, now, timing, out)
         if self.stage is Stage.ENDING and now >= self.deadline:

@@ -1,1 +1,1 @@
-"""Proves that lost nodes run nothing (by evidence, timeouts or fence agents), and evicts members that cannot clean up."""
+"""Proves that lost nodes have stopped their VMs and the service. Evicts members that cannot destroy outdated instances."""

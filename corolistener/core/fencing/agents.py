@@ -1,4 +1,4 @@
-"""Decides when a fence agent is run against a lost node, and when the agent's success counts as a proof."""
+"""Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
 from corolistener.core.fencing import proofs, start_grace
 from corolistener.core.fencing.evidence import Attempt
@@ -56,7 +56,7 @@ def _to_fence(s: FencingScope) -> list[NodeId]:
 
 
 def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
-    """Evaluate the finished attempt to fence a node, or call the node's fence agent if an attempt is due."""
+    """Check the result if the node's fence agent has succeeded. Otherwise run the agent when the next attempt is due."""
     fencing, ledger = s.fencing, s.replica.ledger
     attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
     if attempt.done_at is not None:
@@ -68,15 +68,15 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
 
 
 def _proves(s: FencingScope, node: NodeId) -> bool:
-    """Return whether evidence of an accepted kind already shows that `node` runs nothing. If so, no fence agent is needed."""
+    """Return whether this node already has accepted evidence that `node` runs nothing, so that fencing is unnecessary."""
     return bool(s.fencing.about(node, s.replica.ledger.known[node].boot, proofs.accepted(s, node)))
 
 
 def cancel_for_returned(s: FencingScope) -> None:
     """Cancel the fencing of nodes that have returned.
 
-    The proof is no longer needed, and fencing would force another boot. Without the cancellation, a node that boots before its
-    fence agent finishes would be switched off repeatedly.
+    Fencing is no longer needed, and would force these nodes to boot again. Without the cancellation, a node that boots before
+    its fence agent finishes would be switched off repeatedly.
     """
     for node, attempt in sorted(s.fencing.attempts.items()):
         if attempt.ticket is not None and not attempt.cancelled and presence.here(s, node):
@@ -135,7 +135,7 @@ def resisting(s: FencingScope) -> set[NodeId]:
 
 
 def last_words(s: FencingScope, node: NodeId) -> str:
-    """Return a fence agent's last error about this lost node, with the name of the member that ran it; '' without an error."""
+    """Return the last error from fencing this lost node, with the name of the member that ran the agent; '' if none failed."""
     told = ((member, why) for member, peer in sorted(s.group.peers.items()) for lost, why in peer.unfenced if lost == node)
     return next((f"{presence.called(s, member)}: {why}" for member, why in told), "")
 

@@ -19,9 +19,7 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
     """Return the node's instances of VMs that are placed on other nodes.
 
     Instances that belong to users are omitted: suspended rogue instances, and unmanaged VMs that only have the same name as a
-    managed VM (rule 9).
-
-    Suspended rogue instances are omitted, and so are unmanaged VMs that only share a name (rule 9): both belong to users.
+    managed VM (safety.md, rule 9).
     """
     ledger = s.replica.ledger
     ours = [each for each in s.group.peers[node].inventory.instances if each.generation or ledger.row_of(each.vm)]
@@ -30,8 +28,10 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
 
 
 def may_be_ended(s: FencingScope, node: NodeId) -> bool:
-    """Return whether `node` may be evicted. The other members must have quorum without it. The master, a node in maintenance
-    and a node that is being fenced are never evicted, and no node is evicted in a panic.
+    """Return whether `node` may be evicted.
+
+    The other members must have quorum without `node`. The master, a node in maintenance and a node that is being fenced are
+    never evicted, and no node is evicted in a panic.
 
     In a cluster of two nodes, only the node with the lower id may remove the other, as in cman (docs/cman.md).
     """
@@ -43,7 +43,7 @@ def may_be_ended(s: FencingScope, node: NodeId) -> bool:
 
 
 def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
-    """Log the members that are quarantined, because their state no longer agrees with the cluster."""
+    """Log the quarantined members. A member is quarantined if its state no longer agrees with the cluster's state."""
     for node, peer in fact.formed.peers.items():
         if peer.disallowed:
             s.out.note(NoteCode.DISALLOWED, node=node, epoch=fact.formed.epoch)
@@ -69,5 +69,5 @@ def end(s: FencingScope, now: Instant) -> None:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return the cleanup deadline of each member that has outdated instances."""
+    """Return the deadlines by which quarantined members must destroy their outdated instances."""
     return [Instant(since + s.config.timing.reconcile_ms) for since in s.fencing.cleanup_awaited_since.values()]

@@ -1,4 +1,7 @@
-"""Stores evidence about lost nodes, and decides when the evidence becomes a proof. Rules: safety.md, "The argument", 5."""
+"""Stores observations about lost nodes, and decides when they prove that a node runs nothing.
+
+Rules: safety.md, "The argument", 5.
+"""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -11,7 +14,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 
 @dataclass(slots=True)
 class Attempt:
-    """The state of fencing one boot of a node: the fence agent is running, has succeeded, or waits for a retry.
+    """The progress of fencing a node, valid for one boot id: the fence agent is running, has succeeded, or waits for a retry.
 
     - `done_at`: when the agent reported that the node is off.
     - `cancelled`: True if the agent was cancelled because the node returned.
@@ -48,8 +51,8 @@ class Fencing:
     - `gone`: when each node became unreachable.
     - `alive`: the nodes whose daemon was running when the node was lost.
     - `grace_until`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
-    - `evidence`: observations that may become a proof, by node and kind. An observation of one kind must not replace that of
-      another kind, because the settings may not accept the new one, or it may count later.
+    - `evidence`: observations that may become a proof, by node and kind. Each kind is stored separately, because the settings
+      may reject a newer observation's kind, or that kind may become valid only later.
     - `attempts`: this node's fencing attempts, by lost node.
     - `met`: the nodes that a member has seen since the cluster started.
     - `awaited`: the nodes that no member has seen yet (core/fencing/start_grace).
@@ -79,7 +82,7 @@ class Fencing:
         self.evidence.setdefault(seen.node, {})[seen.kind] = seen
 
     def about(self, node: NodeId, boot: str, accepted: tuple[ProofKind, ...]) -> list[Proven]:
-        """Return the evidence of accepted kinds about this boot of a node."""
+        """Return the evidence that a node is off, limited to this boot id and to the accepted kinds of proof."""
         return [seen for seen in self.evidence.get(node, {}).values() if seen.boot == boot and seen.kind in accepted]
 
     def request(self, node: NodeId) -> None:
@@ -95,7 +98,7 @@ class Fencing:
         self.linked = frozenset(nodes)
 
     def returned(self, node: NodeId) -> None:
-        """Delete everything that was recorded about the absence of a node, because it is back."""
+        """Delete all records about a node's absence, because the node has returned."""
         self.gone.pop(node, None)
         self.alive.discard(node)
         self.grace_until.pop(node, None)
@@ -119,7 +122,7 @@ def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
 
 
 def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
-    """Return the time at which the evidence `seen` becomes a valid proof that the lost node runs nothing."""
+    """Return the time from which the observation `seen` proves that the lost node runs nothing."""
     return Instant(fencing.gone[seen.node] + KINDS[seen.kind].delay_ms(known))
 
 
@@ -142,12 +145,12 @@ def _expected(
 def proof(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing, now: Instant
 ) -> Proven | None:
-    """Return the first proof about a node that is valid now, or None."""
+    """Return the first currently valid proof that a lost node runs nothing, or None."""
     return next((found for at, found in _expected(node, known, fencing, accepted, exclusive, timing) if now >= at), None)
 
 
 def proof_due(
     node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
 ) -> Instant | None:
-    """Return when the first proof about a node becomes valid; None if no proof is expected."""
+    """Return the earliest time at which a lost node can be proven to run nothing; None if no proof is expected."""
     return min((at for at, _ in _expected(node, known, fencing, accepted, exclusive, timing)), default=None)

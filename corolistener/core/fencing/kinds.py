@@ -1,25 +1,27 @@
 """The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
-A new kind needs a value in `ProofKind` and a class here. If it depends on an observation, the core must also pass the
-observation to `Fencing.observed`. An older member stores a proof of an unknown kind and accepts it (decisions/0018)."""
+A new kind needs a value in `ProofKind` and a class here. If the kind depends on an observation, the core must also pass the
+observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (decisions/0018).
+"""
 
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known
 
 
 class Proof:
-    """Base class for the kinds of proof. By default, a proof requires evidence and is valid as soon as the evidence exists."""
+    """Base class for the kinds of proof. By default, a proof needs an observation (evidence) and is then valid at once."""
 
     kind: ProofKind
     needs_clock = False
-    """True if the proof relies on a timer on the lost node. It is invalid if that node's clock can stop (safety.md, rule
-    19)."""
+    """True if the proof relies on a timer on the lost node. Such a proof is invalid if that node's clock can stop (safety.md,
+    rule 19).
+    """
     needs_daemon = False
     """True if the proof relies on the lost node's daemon to suspend the VMs. Such a proof requires that the daemon was running
     when the node was lost, and that no VM is moving to the node."""
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
-        """Return the timeout (ms) after a node's loss at which this proof becomes valid without any evidence; None if never.
+        """Return how long (ms) after a node's loss this proof becomes valid by timeout alone; None if it has no timeout.
 
         The lost node uses the same timeout to decide when to destroy its suspended instances (decisions/0010).
         """
@@ -43,7 +45,7 @@ class ByAgent(Proof):
 
 
 class ByWatchdog(Proof):
-    """The node has suspended its VMs, or its watchdog has reset it."""
+    """Proof by timeout: the lost node has either suspended its VMs or was reset by its watchdog."""
 
     kind = ProofKind.WATCHDOG
     needs_clock = True
@@ -53,7 +55,7 @@ class ByWatchdog(Proof):
 
 
 class BySuspension(Proof):
-    """The node's daemon is trusted to have suspended its VMs."""
+    """Proof by timeout: the cluster assumes that the lost node's daemon has suspended the node's VMs."""
 
     kind = ProofKind.SUSPEND
     needs_clock = needs_daemon = True

@@ -45,7 +45,7 @@ def count_absence(s: FencingScope, now: Instant) -> None:
 
 
 def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
-    """Return the proofs that exist but are not in the ledger yet."""
+    """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
     found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
         if node not in s.fencing.gone or ledger.proven(node) is not None:
@@ -61,8 +61,7 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
 
 
 def announced(s: FencingScope, node: NodeId) -> Known:
-    """Return the boot id and timeouts that `node` announced. If the ledger has none, use local timeouts and an
-    empty boot id."""
+    """Return the boot id and timeouts that `node` announced in the ledger. The default is '' and this node's timeouts."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
 
 
@@ -75,7 +74,7 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
 
 
 def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
-    """Log once a minute that a lost node's VMs wait for a proof. They cannot be restarted until the proof exists."""
+    """Log once a minute that a lost node's VMs cannot be restarted until there is a proof that the node runs nothing."""
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.tell(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
@@ -100,7 +99,7 @@ def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
 
 
 def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
-    """Reset the timeouts of all lost nodes if this node missed the previous view, in which they may have been members."""
+    """Reset the timeouts of all lost nodes if this node missed the previous view. They may have been members of that view."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
     s.fencing.met = fact.formed.met
@@ -124,7 +123,7 @@ def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
 
 
 def confirmed(s: FencingScope, message: Confirm, now: Instant) -> None:
-    """Record an operator's confirmation that a node is off. Ignore it if the node is present."""
+    """Record an operator's confirmation that a node is off. Ignore the confirmation if the node is present."""
     if not presence.here(s, message.node) and message.node not in s.group.ring_nodes:
         s.fencing.observed(Proven(message.node, message.boot, ProofKind.OPERATOR, message.by))
         s.fencing.gone.setdefault(message.node, now)

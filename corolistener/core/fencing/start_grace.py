@@ -1,13 +1,15 @@
 """At cluster startup, fencing is delayed for nodes that no member has seen yet, because a slow boot is not a failure.
 
-`Fencing.met` contains the nodes that some member has seen since the cluster started. The cluster starts when all daemons begin
-without any state about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set from the
-other members. A node is *awaited* if it has VMs in the ledger and is not in `met`. No fence agent is used on it before
-`start_grace_ms` have passed with quorum. Signs of life (its corosync is in the ring, or a knet link to it is connected) restart
-the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is eventually fenced.
+`Fencing.met` contains the nodes that some member has seen since the cluster started. A cluster startup means that all daemons
+are new and know nothing about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set
+from the other members. A node is *awaited* if it has VMs in the ledger and is not in `met`. Such a node is not fenced until the
+cluster has had quorum for `start_grace_ms`. Signs of life (its corosync is in the ring, or a knet link to it is connected)
+restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is eventually
+fenced.
 
 Only fencing is delayed. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
-Rule: safety.md, "Rules that attacks on the running system added", 16."""
+Rule: safety.md, "Rules that attacks on the running system added", 16.
+"""
 
 from collections.abc import Iterable
 
@@ -20,7 +22,7 @@ LIVES_MOST = 5
 
 
 def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
-    """Start or extend the startup grace period of each node in `owed` that no member has seen. Requires a lease."""
+    """Start or extend the startup grace period of each node in `owed` that no member has seen. Call only with a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
         if node in fencing.met:
@@ -59,6 +61,5 @@ def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return when the grace periods expire. These times can change: each pass extends them for nodes that show
-    signs of life."""
+    """Return when the startup grace periods expire. A period is extended while its node shows signs of life."""
     return [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]

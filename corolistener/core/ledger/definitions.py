@@ -22,9 +22,10 @@ ASK_AGAIN_MS = 2000
 ASK_MOST = 32
 """Maximum number of definitions in one request. Each is answered by its own message."""
 WORK_MOST = 8
-"""Maximum number of definitions that are being read or sent. Only one action at a time writes new definitions. The limits
-protect the lane that definitions share with the ledger. Without them, the lane would overflow when a node starts with many VMs,
-or when many nodes send definitions at once."""
+"""Maximum number of definitions that are being read or sent. Only one action at a time writes new definitions. These limits
+protect the action queue (lane) that definitions share with the ledger. Without the limits, the lane would overflow when a node
+starts with many VMs, or when many nodes send definitions at once.
+"""
 WRITE_MOST = 64
 """Maximum number of new definitions that one action writes."""
 
@@ -58,26 +59,25 @@ class DefinitionStore:
     failed: dict[Key, tuple[Definition, Instant]] = field(default_factory=dict)
     alone: set[Key] = field(default_factory=set)
     refused: dict[VmName, str] = field(default_factory=dict)
-    """Why each VM's definition cannot be stored. If such a VM is on this node, no other node can start it."""
+    """For each VM whose definition cannot be stored: the reason. Only the VM's current node can start such a VM."""
     missing: set[Key] = field(default_factory=set)
     """The definitions that ledger rows refer to but that this node does not have."""
     ask_at: Instant = Instant(0)
     asked: int = 0
 
     def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
-        """Return True if `ticket` is a successful write, and none of the written definitions must be sent to other members."""
+        """Return True if the action `ticket` has written definitions successfully, and none of them must be multicast."""
         written = self.writing.get(ticket)
         return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
 
     def recalled(self, event: DefinitionsListed) -> None:
-        """Load the list of definitions on disk. They need not be sent again: they were multicast when they
-        were first stored."""
+        """Load the list of definitions on disk. Do not send them again, because they were multicast when first stored."""
         self.on_disk |= set(event.definitions)
         self.missing -= self.on_disk
         self.replicated |= set(event.definitions)
 
     def defined(self, event: Defined, out: Out) -> None:
-        """Store and multicast a VM definition reported by the local hypervisor, if it is new and not too large."""
+        """Store and multicast a VM definition reported by the local hypervisor, if the definition is new and not too large."""
         key = event.name, event.definition
         if len(event.text) > TEXT_MOST:
             why = f"{len(event.text)} bytes are too many, {TEXT_MOST} at most"
@@ -91,7 +91,7 @@ class DefinitionStore:
         self._keep(Definition(event.name, event.definition, event.text), out)
 
     def delivered(self, message: Definition, mine: bool, out: Out) -> bool:
-        """Store a definition that was sent to all members. Return True if the group did not have it before."""
+        """Store a definition that was sent to all members. Return True if the definition is new to the group."""
         key = message.name, message.definition
         if mine:
             self.on_its_way.discard(key)
@@ -131,7 +131,7 @@ class DefinitionStore:
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
     def lacking(self, message: DefinitionRequest, me: NodeId) -> None:
-        """Handle a request for definitions. If it is addressed to this node, queue the stored definitions for multicast."""
+        """Handle a request for definitions. If this node is the addressee, queue the stored definitions for multicast."""
         if message.of == me:
             self.to_multicast |= self.on_disk & set(message.definitions)
 
@@ -182,7 +182,7 @@ class DefinitionStore:
                 self._keep(message, out)
 
     def ask(self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out) -> None:
-        """Request the missing definitions from one member. Attempts alternate between the VM's node and the other members.
+        """Request the missing definitions from one member. The requests go alternately to the VM's node and to other members.
 
         `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
         """

@@ -17,7 +17,8 @@ def report_of(s: LedgerScope, name: VmName, node: NodeId) -> Report | None:
 def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:
     """Return True if the member had already applied the VM's current ledger row when it sent its last report.
 
-    Comparing indexes is not enough: a report from an earlier term, or from a Hello, is older than all rows of this term.
+    Comparing ledger indexes is not enough. A report from an earlier term, or from a Hello, is older than all rows of this term,
+    whatever its index is.
     """
     peer, here = s.group.peers.get(node), s.replica.version
     if peer is None or not s.replica.open:
@@ -51,12 +52,12 @@ def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
 
 
 def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
-    """Return True if the node has no instance of the VM, according to its report or to a proof (the node is in `lost`)."""
+    """Return True if the node reports no instance of the VM, or is proven to run nothing (the node is in `lost`)."""
     return node in lost or released(s, row, node)
 
 
 def vacant(s: LedgerScope, row: Placed) -> bool:
-    """Return True if the VM was shut down and no member has an instance or a definition of it. Its name is free then."""
+    """Return True if the VM's name can be reused: the VM was shut down, and no member has its instance or definition."""
     if row.on or row.to or row.frozen or not released(s, row, row.node):
         return False
     peers = [s.group.peers[node].inventory for node in s.group.present]

@@ -1,4 +1,4 @@
-"""The replica is this node's copy of the ledger. `unlawful` checks whether a change is allowed."""
+"""Holds this node's copy of the ledger (the replica), and the rules for allowed ledger changes (`unlawful`)."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -24,7 +24,7 @@ class Replica:
     open: bool = False
     committed: int = -1
     sure: frozenset[NodeId] = frozenset()
-    """A snapshot of the ledger's nodes. It is taken when the ledger is loaded or fully committed, and when a term opens."""
+    """The nodes that were in the ledger when it was last loaded or fully committed, or when the last term opened."""
     changed: dict[VmName, int] = field(default_factory=dict)
     acks: dict[NodeId, Version] = field(default_factory=dict)
     opening: Epoch | None = None
@@ -42,12 +42,12 @@ class Replica:
     doubt: str = ""
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
     trusted: bool = False
-    """True if an operator has forced the ledger to open using only the replicas of the current members."""
+    """True if an operator has forced the ledger open, even though an absent node may have a newer replica."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
-    """The VM definitions that are referenced by ledger rows that are not on the disk yet."""
+    """The VM definitions that unwritten ledger rows refer to."""
     texts_first: bool = False
-    """True if the ledger write is delayed, because the VM definitions that its rows refer to must be written first."""
+    """True if the ledger write is delayed, because the VM definitions that the rows refer to must reach the disk first."""
     new_texts: set[tuple[VmName, str]] = field(default_factory=set)
     """VM definitions that appear in ledger changes for the first time. This node may not have received them yet."""
     texts_until: Instant | None = None
@@ -94,8 +94,8 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
     """Return why the ledger change `rows` is not allowed; '' if it is allowed. The rules are:
 
     - A VM may be relocated to another node only with a higher generation.
-    - If the change takes a VM from a node that could hold its memory, that node must be proven off or must have released the
-      VM.
+    - A VM may be taken from a node that could hold its memory only if that node has released the VM, or is proven to run
+      nothing.
     - If the VM stays frozen, a release is not enough and a proof is required, except in a panic.
 
     `released(row, node)` returns True if the node reports no instance of the VM and will not create an instance.
@@ -117,7 +117,10 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
 
 
 def _still_held(before: Placed, row: Placed, after: Ledger, panic: bool, released: Callable[[Placed, NodeId], bool]) -> str:
-    """Return why `row` must not move the VM off its nodes in `before`; '' if that is allowed. `after` contains the proofs."""
+    """Return why the VM must not leave its nodes in `before`, as the new `row` demands; '' if it may.
+
+    `after` is the ledger after the change, which contains the proofs.
+    """
     name = row.vm.name
     left = [node for node in before.holders if node not in row.holders]
     kept = [node for node in left if after.proven(node) is None and (row.frozen or not released(before, node))]

@@ -3,8 +3,9 @@
 - The member with the newest version opens a term (`Term`), and all members continue from that version.
 - Only the master changes the ledger. Each change names the version that it applies to, so a stale change has no effect.
 - A change is committed when members with a majority of all votes (core/model/quorum) have it on disk, as reported by their
-  heartbeats in this ring. It cannot be lost: every later majority includes one of these members, and the newest version
-  wins."""
+  heartbeats in this ring. A committed change cannot be lost: every later majority includes one of these members, and the newest
+  version wins.
+"""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -28,7 +29,7 @@ retried after 2 s, so this timeout allows one retry."""
 
 
 def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
-    """Initialize the replica with the ledger that was read from the disk, which is this node's only copy at startup."""
+    """Initialize the replica at startup with the ledger that was read from the disk."""
     s.replica.ledger.take(event.rows)
     s.replica.sure = frozenset(s.replica.ledger.known)
     s.replica.unshelved.update(s.replica.ledger.placements)
@@ -46,7 +47,7 @@ def majority(s: LedgerScope) -> int:
 
 
 def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
-    """Return True if these nodes have a majority of all votes: every majority, now and later, includes one of them."""
+    """Return True if these nodes have a majority of all votes, and so overlap with every current or future majority."""
     votes = sum(s.quorum.votes.get(node, 0) for node in nodes)
     return 0 < majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
 
@@ -104,7 +105,7 @@ def messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
 
 
 def votes_changed(s: LedgerScope, fact: VotesChanged, now: Instant) -> None:
-    """Update the committed index: other nodes may form a majority now."""
+    """Recompute the committed index, because changed votes can change which nodes form a majority."""
     count(s)
 
 
@@ -127,7 +128,8 @@ def heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None
 def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     """Open a new term: all members of this view continue from the version that the message names.
 
-    Proofs about present members are removed. The announcements in their Hellos become rows of the ledger.
+    Proofs that a node runs nothing are removed for all present members. The boot ids and timeouts in their Hellos become rows
+    of the ledger.
     """
     replica = s.replica
     if sender == s.me:
@@ -160,7 +162,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
 
 
 def _log_if_refuted(s: LedgerScope, proof: Proven) -> None:
-    """Warn if a member was reported as switched off, but still has the same boot id. Its VMs may have run twice."""
+    """Warn if a member was reported as switched off but has not rebooted. Its VMs may have run on two nodes at once."""
     if proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR) and proof.boot == s.group.peers[proof.node].boot:
         s.out.note(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
 
@@ -211,8 +213,8 @@ def _track_changed(s: LedgerScope, rows: Rows) -> None:
 def propose(s: LedgerScope, rows: Rows) -> None:
     """Send the master's next ledger change. Only one change is in flight at a time.
 
-    The first change also makes the ledger's owner (the cluster id) final. This is safe because changes are sent only in a
-    committed term: every later majority includes a node that has stored that term and the ledger's owner.
+    The first change also makes the ledger's owner (the cluster id) final. This is safe because the master sends changes only
+    after the term is committed. So every later majority includes a node that has stored that term and the ledger's owner.
     """
     s.replica.proposing = True
     if not s.replica.ledger.owned:
@@ -223,7 +225,8 @@ def propose(s: LedgerScope, rows: Rows) -> None:
 def may_propose(s: LedgerScope) -> bool:
     """Return True if this node is the acting master and may send a ledger change now.
 
-    The opening of the term must be committed first, so that every later majority finds this term and opens a higher term.
+    The start of the term must be committed first. Every later majority then knows this term, and opens a term with a higher
+    number.
     """
     return s.role.acting and s.group.settled and not s.replica.proposing and committed(s) >= 0
 
@@ -313,7 +316,7 @@ def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
     (_, version), replica.writing = replica.writing, None
     if outcome.result is Result.DONE:
         replica.stored, replica.failures = version, 0
-        s.lease.beat_now(now)  # the heartbeat acknowledges the write, and the other members wait for it
+        s.lease.beat_now(now)  # the other members wait for the heartbeat that acknowledges this write
         return True
     replica.failures += 1
     replica.nothing_unwritten()

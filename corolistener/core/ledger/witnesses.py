@@ -8,22 +8,23 @@ or is rolled back to an older state. A node with such a disk is *doubted*. There
 - Another member has recorded that the node once announced a newer version than the node has now. Each node stores the versions
   that the others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
 
-From its first term on, a ledger names its owner (`Ledger.cluster`). A machine from another cluster with the same name, ids and
-addresses has an intact file, maybe with a higher version. So the members compare their owners. A member that differs from the
-most common owner is a *stranger*, and is doubted. In a tie, all members with an owner are strangers. An operator request does
-not make them witnesses.
+From its first term on, a ledger contains the id of its cluster, the *owner* (`Ledger.cluster`). A machine from another cluster
+with the same name, ids and addresses has an intact file, maybe with a higher version. So the members compare their owners. A
+member whose ledger does not have the most common owner is a *stranger*, and is doubted. In a tie, all members with an owner are
+strangers. Even an operator request cannot make a stranger a witness.
 
 A node is new if it has no ledger and the newest ledger does not list it. A new node never stored anything and cannot have lost
 data, so it counts as a witness. Otherwise no cluster could grow from one node to two. (Not covered: a node was reinstalled with
 an empty disk after its first view, while every other member of that view is away.)
 
 Witnesses with half of an even number of votes are enough: the other half is not a majority, so every committed change is on a
-witness's disk. So two nodes can open the ledger if one has lost its disk, or was lost before it wrote the first term. The
-present members must still be a majority, but only the witnesses among them need a ledger.
+witness's disk. So a cluster of two nodes can open the ledger even if one node has lost its disk, or failed before storing the
+first term. The present members must still be a majority, but only the witnesses among them need a ledger.
 
 A doubted node counts as a node without a ledger, until it has received the whole ledger. If the other members are not a
 majority, the ledger stays closed, and the reason is logged. If no newer ledger exists, an operator can open it with the present
-data (`corolistener recover --ledger`)."""
+data (`corolistener recover --ledger`).
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection
@@ -42,7 +43,7 @@ Enough = Callable[[LedgerScope, Collection[NodeId]], bool]
 
 
 def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
-    """Return the versions that other nodes have stored, for the Hello. Nodes are grouped by version, because most share one."""
+    """Return the ledger versions that other nodes have stored, for the Hello. Nodes with the same version are grouped."""
     nodes = defaultdict[Version, list[NodeId]](list)
     for node, version in s.replica.heard.items():
         nodes[version].append(node)
@@ -52,9 +53,9 @@ def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
 def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
     """Log the members of a new view that are doubted: their ledger may have lost data, so they do not count as witnesses.
 
-    If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. Exception: this
-    node's ledger belongs to a different cluster than most ledgers. That reason is not kept, because it depends on which members
-    are present.
+    If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. One reason is not
+    kept: that this node's ledger belongs to a different cluster than most ledgers. That reason depends on which members are
+    present.
     """
     aliens = _strangers(s)
     for node in s.group.present:
@@ -66,8 +67,10 @@ def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def versions(s: LedgerScope) -> dict[NodeId, Version]:
-    """Return the ledger version of each member, `NOTHING` for a doubted member. If an operator has requested to open the
-    ledger, only members whose ledger has another owner get `NOTHING`."""
+    """Return the ledger version of each member; `NOTHING` for a member whose ledger is not trusted.
+
+    If an operator has forced the ledger open, every ledger is trusted unless it belongs to another cluster.
+    """
     peers, trusted = s.group.peers, s.replica.trusted
     aliens = _strangers(s)
     believed = {node for node in s.group.present if node not in aliens and (trusted or not peers[node].doubt)}
@@ -75,8 +78,10 @@ def versions(s: LedgerScope) -> dict[NodeId, Version]:
 
 
 def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
-    """Return why these members must not open the ledger; '' if they may. `enough` tests whether nodes have a majority of all
-    votes. `told` tests whether nodes overlap with every majority."""
+    """Return why these members must not open the ledger; '' if they may.
+
+    `enough` tests whether nodes have a majority of all votes. `told` tests whether nodes overlap with every majority.
+    """
     found, aliens = versions(s), _strangers(s)
     if aliens and max(found.values()) == NOTHING:
         return f"the ledgers of {_names(aliens)} are of several clusters: move the files of the wrong ones away, and restart"
@@ -99,8 +104,9 @@ def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId
 
 
 def _begun_only(s: LedgerScope) -> bool:
-    """Return True if all nodes are present and the ledger has never had a change. Some nodes may have stored a first term. In
-    that case no newer data can exist elsewhere, so a node without a ledger also counts as a witness."""
+    """Return True if all nodes are present and the ledger has never had a change, apart from opening a first term. In that case
+    no newer data can exist elsewhere, so a node without a ledger also counts as a witness.
+    """
     present, peers = set(s.group.present), s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
     all_here = listed <= present and all(whole.nodes <= present for whole in s.quorum.wholes)
@@ -123,7 +129,7 @@ def _names(nodes: Collection[NodeId]) -> str:
 
 
 def ordered(s: LedgerScope, message: OpenLedger) -> None:
-    """Apply an operator's request to open the ledger. It is valid only in its own ring, and only until the view changes."""
+    """Apply an operator's request to open the ledger. The request is valid only in its own ring, until the view changes."""
     if message.ring == s.group.ring and s.group.settled and not s.replica.open:
         s.replica.trusted = True
         s.out.note(NoteCode.LEDGER_FORCED, by=message.by)

@@ -1,1 +1,1 @@
-"""Elects the master, manages its duties (address, locks, service), and tracks former masters that may still hold them."""
+"""Elects the master and manages its duties (address, locks, service). Tracks former masters that may still hold duties."""

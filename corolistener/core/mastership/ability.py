@@ -19,10 +19,10 @@ WHY_MOST = 200
 
 
 def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
-    """Record the result of a probe.
+    """Record the result of a check (probe) of this node's fitness to be master.
 
-    A problem in the first probe of a process takes effect at once, without the usual delay. Otherwise a daemon restart would
-    make a faulty node eligible as master for a while.
+    If the first probe after the daemon's start finds a problem, the problem takes effect without the usual delay. Otherwise a
+    daemon restart would make a faulty node eligible as master for a while.
     """
     ability, why = s.ability, "; ".join(event.problems)[:WHY_MOST]
     if not ability.looked and why:
@@ -35,7 +35,7 @@ def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Apply the probe result once it has been stable for long enough. Report any change to the members."""
+    """Update whether this node can be master, once the probe result is stable. Report changes to the members."""
     ability = s.ability
     due = _due(s)
     if due is not None and now >= due:
@@ -56,7 +56,7 @@ def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
 
 
 def _due(s: MastershipScope) -> Instant | None:
-    """Return when the newest probe result takes effect, unless a later probe contradicts it."""
+    """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result."""
     ability = s.ability
     if bool(ability.found) is bool(ability.unable):
         return None

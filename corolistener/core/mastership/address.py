@@ -11,7 +11,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant
 
 REMEMBERED_MS = 24 * 3_600_000
-"""How long the status shows that another program added the cloud IP (ms). An administrator must still see it the next day."""
+"""How long the status shows that another program added the cloud IP (ms). The notice must still be visible the next day."""
 
 
 def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant) -> None:

@@ -1,7 +1,8 @@
-"""Relocation by the manager (`[service] relocate`).
+"""Lets the service (the VM manager) relocate the VMs of lost nodes (`[service] relocate`).
 
-With this setting, the master does not plan relocations. Instead it calls a hook with the VMs of nodes that are proven off. The
-manager only chooses the new nodes. It starts each VM through an operator request, which the master checks as usual.
+With this setting, the master does not plan relocations. Instead the master calls a hook, and passes the VMs of the nodes that
+are proven to run nothing. The manager only chooses the new nodes. The manager starts each VM through an operator request, which
+the master checks as usual.
 
 The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
 (decisions/0037).
@@ -20,7 +21,10 @@ from corolistener.ids import Instant, Ticket
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Call the hook `relocate` while the manager runs here: at once if there are new VMs to report, else after a back-off."""
+    """Call the hook `relocate` if the VM manager runs on this node and VMs need relocation.
+
+    New VMs are reported at once. Repeated calls for the same VMs have a back-off.
+    """
     delegation, service = s.delegation, s.duties.service
     if not s.config.serving.relocates or delegation.ticket is not None:
         return

@@ -1,7 +1,7 @@
-"""Compares the members' settings, as far as other members rely on them. Each node reports these settings in its Hello.
+"""Compares the members' settings. Only settings that other members rely on are compared.
 
-Each node reports these settings in its Hello. A difference affects no decision. It is logged and shown in the status, because
-an operator would otherwise easily miss it while troubleshooting.
+Each node reports these settings in its Hello. A difference affects no decision. A difference is logged and shown in the status,
+because an operator would otherwise easily miss it while troubleshooting.
 
 Rule: safety.md, "Rules that attacks on the running system added", 2.
 """

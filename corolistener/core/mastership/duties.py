@@ -32,7 +32,7 @@ class DutyName(Enum):
 
 @dataclass(slots=True)
 class Duty:
-    """One duty of a master.
+    """One resource that a master holds (a duty), such as the cloud IP or the service.
 
     - `had`: whether this node holds the duty; None if unknown, for example during an action or after a failed action.
     - `found`: True if the duty was inherited from a previous daemon process of this boot, and is not verified yet.
@@ -86,7 +86,7 @@ class Duty:
 
     @property
     def keeps(self) -> bool:
-        """True if the duty is held or being acquired. Such a duty is kept even if this node could not acquire it again now."""
+        """True if the duty is held or being acquired. Such a duty is kept even if the conditions to acquire it end."""
         return self.had is True or (self.ticket is not None and self.toward)
 
     @property
@@ -127,7 +127,7 @@ class Duty:
 class Duties:
     """All duties of a master.
 
-    `appeared` records, for each device, how often and when other programs last added the cloud IP to the device.
+    `appeared` records, for each device, how often other programs added the cloud IP, and when they last did so.
     """
 
     address: Duty = field(default_factory=lambda: Duty(DutyName.ADDRESS))
@@ -138,7 +138,7 @@ class Duties:
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
 
     def adopt(self, found: HoldingsFound, out: Out) -> None:
-        """Adopt the duties that the previous daemon process of this boot did not release. Keep them until the election ends.
+        """Adopt the master duties that the previous daemon process left behind. Keep them until the election ends.
 
         The service lock is taken after the database and before the service. So a held lock implies that the database was taken.
         If the lock is held but the service is not running, the service may be starting, and its state counts as unknown.
@@ -159,7 +159,7 @@ class Duties:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)
 
     def visible(self) -> tuple[Duty, ...]:
-        """Return the duties that are visible to users. The database is left out, because it has no release step of its own."""
+        """Return the duties that are visible to users. The database is omitted, because it stops with the service."""
         return (self.address, self.service_lock, self.service, self.relocated_lock)
 
     @property
@@ -184,9 +184,9 @@ class Duties:
     def taken(self, addressed: bool) -> bool:
         """Return whether the master has finished its first attempt to acquire its duties, so that its other work may start.
 
-        A failed duty that is being retried does not delay that work. Neither do the duties that depend on the failed duty.
-        Otherwise a service that cannot start would block unrelated work: changes of corosync.conf, and the readmission of
-        nodes.
+        A failed duty that is being retried does not delay that work. Duties that depend on the failed duty do not delay it
+        either. Otherwise a service that cannot start would block unrelated work: changes of corosync.conf, and the readmission
+        of nodes.
         """
         if addressed and not self.address.attempted:
             return False

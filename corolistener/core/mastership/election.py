@@ -2,8 +2,9 @@
 
 Rules: behaviour/corolistener.md, "Roles". The highest priority wins, then the lower node id. A member is eligible if its daemon
 is in the group, its corosync.conf is the agreed one (or newer), it is not quarantined (`disallowed`), and it can take the
-duties of a master. With a database, a node with `replication: off` is eligible only while no node with replication is a member
-or restarts its daemon."""
+duties of a master. With a database, a node with `replication: off` is eligible only if no node with replication is available. A
+node is available if it is a member, or if its daemon is restarting.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -90,9 +91,11 @@ def elect(
 def _with_newest_file(
     candidates: tuple[Candidate, ...], against: dict[Candidate, tuple[Ineligible, ...]], agreed: ConfigId
 ) -> list[Candidate]:
-    """Return the fallback candidates: those with the newest file among the members that lack the agreed corosync.conf.
+    """Return the fallback candidates for the case that no eligible member has the agreed corosync.conf. The members with the
+    newest file are chosen.
 
-    Members that are unable to take the master's duties are considered only if there is no other fallback candidate."""
+    Members that are unable to take the master's duties are considered only if there is no other fallback candidate.
+    """
     spare = [each for each in candidates if against[each] == (Ineligible.CONFIG,)]
     spare = spare or [each for each in candidates if against[each] == (Ineligible.CONFIG, Ineligible.UNABLE)]
     newest = max((each.file for each in spare), default=agreed)

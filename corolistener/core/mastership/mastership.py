@@ -71,9 +71,9 @@ def choose(s: MastershipScope) -> Facts:
         if master == s.elected.master:
             break
         s.elected.master = master
-        if master is not None:  # do not reset `first` while there is no master, because the same node may be elected again
+        if master is not None:  # keep `first` while there is no master, because the same node may be elected again
             s.elected.first = master if s.elected.starting or master == s.elected.first else NodeId(0)
-        s.role.verdicts.clear()  # members ignore verdicts of the former master that are still in flight
+        s.role.verdicts.clear()  # members ignore readmissions that the former master still has in flight
         s.group.step()
         yield MasterChanged()
         standing = candidates(s)
@@ -121,7 +121,7 @@ def here(s: MastershipScope) -> bool:
 
 
 def holder_excluded(s: MastershipScope, node: NodeId, now: Instant) -> bool:
-    """Return whether an unreachable node can no longer run the service, because a proof exists or its timeout has expired."""
+    """Return whether an unreachable node has certainly stopped the service, according to a proof or an expired timeout."""
     since = s.holders.possible[node]
     if since is None:
         return False
@@ -141,7 +141,7 @@ def holder_deadline(s: MastershipScope, node: NodeId, since: Instant) -> Instant
 
 
 def waits(s: MastershipScope) -> list[Instant]:
-    """Return when the waits for former masters end, and when a reminder about a missing proof is due."""
+    """Return the deadlines by which former masters must have stopped the service, and the times of the next log reminders."""
     out = {node: since for node, since in s.holders.possible.items() if since is not None and node != s.me}
     remind_ms = proofs.REMIND_MS
     at = [Instant(out[n] + ((s.pace.last_step - out[n]) // remind_ms + 1) * remind_ms) for n in s.holders.unattended & set(out)]
@@ -162,8 +162,9 @@ def no_other_holder(s: MastershipScope, now: Instant) -> bool:
 
 
 def may_act(s: MastershipScope, now: Instant) -> bool:
-    """Return whether this node may act as master: it is elected, and has quorum and a lease. Two more conditions apply before
-    it starts to act: the view is settled, and no other reachable node can still be running the service."""
+    """Return whether this node may act as master: it is elected, and has quorum and a lease. Before the node starts to act, the
+    view must also be settled, and no other reachable node may still be running the service.
+    """
     return (
         s.mode in (Mode.ADOPTING, Mode.RUNNING)
         and s.elected.master == s.me
@@ -239,7 +240,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
-    """Start an action for each duty that needs one: it is due, it was adopted and must be verified, or its stop is overdue."""
+    """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
     for duty in s.duties.all():
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
         late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
@@ -250,7 +251,8 @@ def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, 
 def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
     """Log the former masters that delay the start of the service.
 
-    The log entry gives the full length of the wait in ms. If only a proof can end the wait, it gives the minutes waited so far.
+    The log entry gives the full length of the wait in ms. If the wait has no timeout and needs a proof, the entry gives the
+    minutes waited so far.
     """
     others = [node for node in sorted(s.holders.possible) if node != s.me]
     silent = [node for node in others if node in s.holders.unattended]
@@ -305,25 +307,26 @@ def say(s: MastershipScope, now: Instant) -> None:
 
 
 def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
-    """Leave the group once nothing runs here, or at once if this node cannot check its VMs.
+    """Leave the group once no duty or VM is active on this node, or at once if this node cannot check its VMs.
 
-    `held` is True if this node may still hold a duty of the master, such as the service."""
+    `held` is True if this node may still hold a duty of the master, such as the service.
+    """
     still = not held and (watchdog.suspended(s) or watchdog.all_exempt(s, now)) and not image_locks.leaves_locks(s)
     still = still and (departure.told_at_rest(s) or not unlisted.named(s))
     if _blind(s):
-        s.mode = Mode.LEFT  # send no `Farewell`, which would count as a proof: this node cannot check that no VM runs here
+        s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())
     elif s.role.farewell_at is not None or (still and watchdog.disarm(s)):
         _leave(s, now)
 
 
 def _blind(s: MastershipScope) -> bool:
-    """Return whether all duties are released, but this node has no hypervisor to check the VMs that the ledger places here."""
+    """Return whether this node has released all duties, but cannot check its VMs because it has no hypervisor."""
     return s.duties.nothing_held and not s.config.vms.hypervisor and bool(s.replica.ledger.at.get(s.me))
 
 
 def _believed_to_hold(s: MastershipScope) -> bool:
-    """Return whether other members are waiting for this node's `Released` message, which it has not sent in this view."""
+    """Return whether this node must still send `Released` in this view, because other members assume that it holds duties."""
     peer = s.group.peers.get(s.me)
     return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.epoch
 
@@ -364,7 +367,7 @@ def forget(s: MastershipScope, now: Instant) -> None:
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record the outcome of a duty's action. Return False if a newer action has replaced it."""
+    """Record the outcome of a duty's action. Return False if a newer action has superseded that action."""
     for duty in s.duties.all():
         if duty.end(ticket, outcome, now, s.config.timing):
             duty_actions.tell(duty, outcome, now, s.out)

@@ -29,7 +29,10 @@ def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
 
 
 def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
-    """Mark a node that may run the service as unattended: it is in the ring, but has no daemon that could stop the service."""
+    """Require a proof that an absent node has stopped the service, if the node may have been running it.
+
+    A timeout is not enough: the node is in the ring, but has no daemon that could stop the service (`unattended`).
+    """
     if s.holders.possible.get(fact.node, now) is None:
         s.holders.unattended.add(fact.node)
     if s.group.open:
@@ -37,7 +40,7 @@ def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
 
 
 def _need_proofs(s: MastershipScope) -> None:
-    """If the cluster has a database, require a proof for each unreachable node that may run the service (`unattended`).
+    """If the cluster has a database, require a proof that the service has stopped on each unreachable node that may run it.
 
     A new primary database is promoted only after a proof that the old primary has stopped. A timeout is not enough, because
     clients may still be writing to the old primary.
@@ -61,7 +64,8 @@ def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Update the list of nodes that may still run the service (possible holders) from the new view.
 
-    A possible holder is unattended if it has no daemon that could stop the service. There are two cases:
+    If such a node has no daemon that could stop the service, it is added to `unattended`: the master then waits for a proof,
+    not for a timeout. This happens in two cases:
     - The node was declared absent.
     - The node ran the service before, and is now in the ring without its daemon.
     """
@@ -78,7 +82,10 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def _possible_holders(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
-    """Return when each possible holder became unreachable: None if it is reachable, `now` if this node did not see the loss."""
+    """Return, for each node that may still run the service, the time at which the node became unreachable.
+
+    A reachable node maps to None. If this node did not observe the loss, the time is `now`.
+    """
     saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
     holders: dict[NodeId, Instant | None] = {}
     for node in sorted(formed.holders):
@@ -88,10 +95,10 @@ def _possible_holders(s: MastershipScope, formed: Formed, now: Instant) -> dict[
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
-    """Assume that any missing node may still run the service, unless the members with a known history form a quorum.
+    """Assume that any missing node may still run the service, unless the members that remember earlier views form a quorum.
 
-    A member has a known history if it has a record of earlier views. Without a quorum of such members, a missing node may have
-    run the service in a view that no member knows about. If this node is already the acting master, no nodes are added.
+    Without a quorum of such members, a missing node may have run the service in a view that no member knows about. If this node
+    is already the acting master, it makes no such assumption.
     """
     present = set(s.group.present)
     if not s.role.acting and not s.quorum.trusts(s.holders.remembering & present):

@@ -22,7 +22,7 @@ class Elected:
     starting: bool = False
     """True during cluster startup, when the elected master does not take over from a previous master."""
     first: NodeId = NodeId(0)
-    """The master that was elected when the cluster started; 0 after another node has become master."""
+    """The master that was elected when the cluster started; 0 once a different node has become master."""
 
 
 @dataclass(slots=True)
@@ -30,17 +30,20 @@ class Holders:
     """Possible holders: nodes where the service may still run (core/mastership/possible_holders)."""
 
     possible: dict[NodeId, Instant | None] = field(default_factory=dict)
-    """The time since which each possible holder is unreachable; None if it is reachable."""
+    """For each node that may still run the service: when it became unreachable; None if it is reachable."""
     unattended: set[NodeId] = field(default_factory=set)
-    """The possible holders for which a timeout is not enough, so that a proof is needed. These nodes have no daemon that could
-    stop the service, or had no daemon when they were lost. With a database, the set includes all unreachable possible
-    holders."""
+    """The nodes that may still run the service and for which the master needs a proof, because a timeout is not enough. These
+    nodes have no daemon that could stop the service, or had no daemon when they were lost. With a database, the set includes
+    all unreachable possible holders.
+    """
     absent: set[NodeId] = field(default_factory=set)
     """The nodes that were declared absent during the current view formation. If such a node may still run the service, it is
-    marked as unattended when the view is formed."""
+    added to `unattended` when the view is formed. The master then waits for a proof that the node runs nothing.
+    """
     doubted: set[NodeId] = field(default_factory=set)
-    """Nodes that count as possible holders only as a precaution, because the members have no reliable record of which node ran
-    the service."""
+    """Nodes that are assumed to run the service only as a precaution. The members have no reliable record of where the service
+    ran.
+    """
     former: NodeId | None = None
     """The last node that is known to have run the service."""
     remembering: frozenset[NodeId] = frozenset()

@@ -1,7 +1,8 @@
-"""Limits how long the service may keep running after this node has lost the right to run it (safety.md, rule 4).
+"""Limits how long the service may keep running after this node has lost its lease or mastership (safety.md, rule 4).
 
 The other nodes start the service `lease + grace` after they lost contact with this node. So the service must be gone by then,
-even if an orderly stop takes longer."""
+even if an orderly stop takes longer.
+"""
 
 from corolistener.core.ledger import replication
 from corolistener.core.mastership.scope import MastershipScope
@@ -20,7 +21,7 @@ def may_last_ms(known: Known) -> int:
 def believed(s: MastershipScope) -> None:
     """Raise the time limit for stopping the service, once the ledger has committed the new limit.
 
-    Raising the limit earlier would be unsafe, because other nodes might still wait only for the old limit.
+    Raising the limit earlier would be unsafe, because other nodes might start the service as soon as the old limit expires.
     """
     longest = may_last_ms(admission.announced(s))
     if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed(s)):
@@ -28,14 +29,14 @@ def believed(s: MastershipScope) -> None:
 
 
 def shorten(s: MastershipScope) -> None:
-    """Lower the service's time limit at once, because the other nodes will soon wait only for the new limit."""
+    """Lower the time limit for stopping the service at once, because other nodes will soon rely on the shorter limit."""
     s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.announced(s)))
 
 
 def recalled(s: MastershipScope) -> None:
-    """Cap the service's stop time limit at the value that the previous daemon process announced.
+    """Cap the time limit for stopping the service at the value that the previous daemon process announced.
 
-    The other nodes rely on that value until this process is admitted.
+    The other nodes rely on that value until the ledger has committed the value of this process.
     """
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
@@ -43,7 +44,7 @@ def recalled(s: MastershipScope) -> None:
 
 
 def orderly_ms(serves_ms: int, timing: Timing) -> int:
-    """Return the part of `serves_ms` that the service has for an orderly stop. The remaining time is for killing it."""
+    """Return how much of `serves_ms` is available for a clean stop of the service. The rest is reserved for killing it."""
     return serves_ms - (timing.grace_ms - timing.orderly_ms)
 
 

@@ -13,7 +13,7 @@ from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.ids import Instant, Ticket
 
 PATIENT_TIMES = 8
-"""Number of attempts to reach a new primary before the failure is logged. A new primary may need about a minute."""
+"""Failed attempts to reach a new primary database before the failure is logged. The primary may need a minute to start."""
 
 
 def replicas(s: MastershipScope) -> tuple[str, ...]:
@@ -31,7 +31,7 @@ def stale(s: MastershipScope) -> bool:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Make the local database server a standby of the master's server. Wait while a local primary may still be running."""
+    """Make the local database server a standby of the master's server. Wait if the local server may still be primary."""
     me, master = s.entry(s.me), s.elected.master
     primary = s.entry(master) if master not in (None, s.me) else None
     if not s.config.serving.promotes or me is None or me.replication is False or primary is None:

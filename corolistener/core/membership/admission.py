@@ -1,4 +1,7 @@
-"""Checks that the ledger contains this node's announced boot id and timeouts. Only then may this node use a longer lease."""
+"""Checks that the ledger contains the boot id and timeouts that this node announced.
+
+An increased lease duration takes effect only after this check passes.
+"""
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.lifecycle import Mode

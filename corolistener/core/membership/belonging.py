@@ -11,7 +11,7 @@ MEND = "systemctl restart corosync"
 
 
 def foreign(s: MembershipScope) -> str:
-    """Return why the running corosync does not match the file, and the repair command; '' if it matches or is unknown."""
+    """Return how the running corosync differs from corosync.conf, with a repair command; '' if no difference is known."""
     runs = s.recount.runs
     if runs is None:
         return ""
@@ -26,9 +26,10 @@ def foreign(s: MembershipScope) -> str:
 
 
 def _may_have(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
-    """Return True if the address matches, or may be changing because corosync runs the file's previous or next version.
+    """Return True if corosync uses this address, or runs the previous or next version of corosync.conf.
 
-    Other versions get no such tolerance. A sample file can have the cluster's name and node id, with any version or none (0).
+    In the second case, the address may just be changing. Other versions are not tolerated, because a sample file can have the
+    cluster's name and node id, with any version or without a version (0).
     """
     version = s.local_file.file.version
     neighbours = (s.local_file.replaced or version - 1, version + 1)

@@ -1,10 +1,11 @@
-"""Stops corosync on this node if a broken link prevents a stable ring: two nodes reach a third node, but not each other.
+"""Stops corosync on this node if a broken link prevents a stable ring.
 
-Each of the two nodes keeps trying to form a ring with the third node and without the other node. In a test with corosync 3.1.7,
-the third node was in a ring for only 2 of 45 seconds. So no node keeps a lease, and all VMs are suspended. A node without a
-lease therefore learns which links work (`LinksSurveyed`). All nodes compute the same stable ring from the links. A node outside
-this ring stops its own corosync. The node starts corosync again when it could be part of the ring, or when the other nodes need
-it for quorum (decisions/0021)."""
+Suppose that two nodes reach a third node, but not each other. Each of the two nodes keeps trying to form a ring with the third
+node and without the other node. In a test with corosync 3.1.7, the third node was in a ring for only 2 of 45 seconds. So no
+node keeps a lease, and all VMs are suspended. A node without a lease therefore learns which links work (`LinksSurveyed`). All
+nodes compute the same stable ring from the links. A node outside this ring stops its own corosync. The node starts corosync
+again when its links allow it to join the ring, or when the other nodes need its votes for quorum (decisions/0021).
+"""
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
 from corolistener.core.membership.scope import MembershipScope
@@ -19,8 +20,7 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
 PATIENCE_MS = 5000
-"""A node stops its corosync after it has prevented a stable ring for this time (ms). The delay lets new links connect, which
-takes seconds."""
+"""How long (ms) a node may prevent a stable ring before the node stops its corosync. New links take seconds to connect."""
 RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
 """The back-off before a stopped corosync is started again (ms): initial value and upper limit. Each stop doubles the back-off.
 
@@ -42,7 +42,7 @@ def surveyed(s: MembershipScope, event: LinksSurveyed) -> None:
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:
-    """Stop corosync on this node while the node prevents a stable ring of the other nodes, and start it again afterwards."""
+    """Stop the local corosync while this node prevents the others from forming a stable ring. Restart corosync later."""
     mine = s.connectivity
     if s.lease.ends is not None:
         mine.links, mine.since = {}, None
@@ -64,7 +64,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 
 
 def _obstructs(s: MembershipScope) -> bool:
-    """Return whether this node disturbs a stable, quorate ring of other nodes: it reaches that ring, but is not part of it."""
+    """Return whether this node disturbs a stable, quorate ring: this node reaches some nodes of the ring, but cannot join."""
     links, ring = s.connectivity.links, _ring(s, s.connectivity.links)
     return s.me not in ring and _quorum(s, ring) and any(hear(links, s.me, node) for node in ring)
 
@@ -101,7 +101,7 @@ def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
 
 
 def _returns_at(mine: Connectivity) -> Instant:
-    """Return the earliest time to restart the local corosync. This back-off applies only while the other nodes have quorum."""
+    """Return the earliest time to restart the local corosync. The time applies only while the other nodes have quorum."""
     return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).pause_ms(mine.stops))
 
 

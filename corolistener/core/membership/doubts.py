@@ -12,7 +12,10 @@ NOTHING = Version()
 
 
 def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
-    """Return the members that are not witnesses, and why. Pure: all members get the same result from the same Hellos."""
+    """Return the members whose ledger cannot be trusted, each with the reason.
+
+    The function is pure, so all members get the same result from the same Hellos.
+    """
     least = min(hello.ledger for hello in hellos.values())
     aliens = strangers({n: hello.owner for n, hello in hellos.items()}, any(hello.owned for hello in hellos.values()))
     found = {node: "its file was restored or copied" for node, hello in hellos.items() if hello.doubted}
@@ -42,8 +45,8 @@ def strangers(owners: Mapping[NodeId, str], owned: bool) -> dict[NodeId, str]:
 
     - `owners`: the cluster that owns each member's ledger; '' if the ledger has no owner yet. If the two most common owners are
       tied, the right ledger is unknown, and all members with an owner are returned.
-    - `owned`: True if at least one ledger has had a change. If False, the result is empty, because different owners are still
-      normal: a cluster opens its first term again, with a new id, if the few nodes that stored that term were lost.
+    - `owned`: True if at least one ledger has had a change. If False, the result is empty, because different owners are normal
+      at that stage. If the few nodes that stored the first term are lost, the cluster opens a new first term with a new id.
     """
     if not owned:
         return {}

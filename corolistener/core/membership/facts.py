@@ -1,4 +1,4 @@
-"""Facts are notifications from membership and the election to other packages. `core/reactions` lists their handlers."""
+"""Defines facts: notifications that membership and the election send to other packages. See `core/reactions` for handlers."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,8 +1,9 @@
 """View formation decides which daemons share one view, and how that view changes.
 
-CPG transports no priorities. So every daemon sends a Hello whenever a daemon may have joined, and the view is computed from
-these Hellos alone. All members receive the same Hellos in the same order and compute the same view. If a view only loses
-members, no new round is needed. While a round is open, the previous view stays in force without its lost nodes."""
+CPG does not report node priorities. So every daemon sends a Hello whenever a daemon may have joined, and the view is computed
+from these Hellos alone. All members receive the same Hellos in the same order and compute the same view. If a view only loses
+members, no new exchange of Hellos (a round) is needed. During a round, the previous view stays in force without its lost nodes.
+"""
 
 from dataclasses import dataclass
 
@@ -29,7 +30,7 @@ class Peer:
     holding: bool = False
     ledger: Version = Version()
     doubt: str = ""
-    """Why the member's ledger is not a witness of committed changes (core/ledger/witnesses); '' if it is a witness."""
+    """Why the member's ledger may lack committed changes (core/ledger/witnesses); '' if the ledger is trusted."""
     owner: str = ""
     """The cluster that the member's ledger belongs to."""
     owned: bool = False
@@ -103,8 +104,8 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
 
     The newest epoch wins, and a node with an older epoch counts as left behind. There are two exceptions: only the node's
     daemon restarted (the other members list it as `pending`), or the node never left the view (`_staying`). A node that was
-    left behind and had duties is quarantined (`disallowed`) until the master readmits it. If all nodes would be quarantined,
-    the nodes with the newest epoch are exempt.
+    left behind and held master duties or VMs is quarantined (`disallowed`) until the master readmits it. If all nodes would be
+    quarantined, the nodes with the newest epoch are exempt.
     """
     current, pending, behind = _by_epoch(hellos)
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
@@ -154,9 +155,9 @@ def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: fro
 
 
 def _possible_holders(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
-    """Return the nodes that may still run the service, and the subset that is absent and has no daemon (`unattended`)."""
-    # Ignore the `claims` of nodes with an older epoch. Such claims can name a node that the cluster already knows to have
-    # stopped the service. No member could establish that a second time.
+    """Return two sets: the nodes that may still run the service, and those of them that have no daemon to stop it."""
+    # Ignore the `claims` (nodes that may run the service) from nodes with an older epoch. They can name a node that is already
+    # known to have stopped the service, and no member could prove that stop again.
     told = hellos.values() if hellos[current[0]].epoch == NOWHERE else [hellos[node] for node in current]
     claimed = {n for hello in told for n in hello.claims if n not in hellos}
     claimed |= {node for node, hello in hellos.items() if hello.holding}
@@ -173,9 +174,9 @@ def _next_epoch(hellos: dict[NodeId, Hello], ring: RingId) -> Epoch:
 def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:
     """Return the nodes that never left the view: they kept their lease, and every node in `current` lists them in its Hello.
 
-    The newest view cannot have continued without such a node, even if its Hello has an older `epoch`. An older epoch has two
-    harmless causes: a restarted daemon has no epoch until it has received the vote counts, and the epoch can advance while a
-    Hello is in flight.
+    The newest view cannot have continued without such a node, even if the node's Hello has an older `epoch`. An older epoch has
+    two harmless causes. First, a restarted daemon has no epoch until it has received the vote counts. Second, the epoch can
+    advance while a Hello is in flight.
     """
     views = [hellos[node].view for node in current]
     return frozenset(

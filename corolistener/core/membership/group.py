@@ -26,7 +26,8 @@ class Group:
       the ring change, and nothing is decided between the two reports.
     - `sent`: the ring and the group of this node's Hello in flight.
     - `epoch`: the epoch of the view. It advances with every delivered change of the view or of the master.
-    - `unawaited`: the nodes whose Hello is not awaited in this ring and group. A node is removed when it sends a Hello.
+    - `unawaited`: the nodes for whose Hello view formation does not wait in this ring and group. A node is removed from this
+      set when it sends a Hello.
     - `committed`: the newest configuration that was committed in this ring and group.
     """
 
@@ -51,8 +52,9 @@ class Group:
     seen: dict[NodeId, Instant] = field(default_factory=dict)
     declared: dict[NodeId, Instant] = field(default_factory=dict)
     spoke: dict[NodeId, Instant] = field(default_factory=dict)
-    """When a part of a long message last arrived from each node. Each part restarts the timeout for the node's Hello, because
-    the long message can be the Hello or can delay it."""
+    """For each node: the arrival time of the latest part of a long message. Each part restarts the timeout for the node's
+    Hello, because the long message may be the Hello itself, or may delay the Hello.
+    """
     epoch: Epoch = Epoch()
     formed_once: bool = False
     ring_wall_s: int = 0
@@ -123,7 +125,7 @@ class Group:
         }
 
     def ledger_owned(self) -> None:
-        """Record that the ledger has had a change. From now on, every majority includes a node that stores the cluster id."""
+        """Record that the ledger has had its first change. This change makes the cluster id in the ledger final."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_round(self, now: Instant) -> None:
@@ -134,15 +136,16 @@ class Group:
     def _fresh(self) -> None:
         """Reset the state that belongs to the previous ring and group.
 
-        All members do this at the same position in the message order. In contrast, they may open a round at different
-        positions."""
+        All members do this reset at the same position in the message order. The reset is not tied to the start of a Hello
+        exchange, because members may start that exchange at different positions.
+        """
         self.joined = self.ring.seq != NO_RING.seq and self.me in self.members
         self.unawaited.clear()
         self.freed.clear()
         self.committed = None
 
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
-        """Enter a new ring; return the nodes that the view lost. Timeouts restart, because the ring change delayed messages."""
+        """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
         self.ring, self.ring_nodes, self.ring_wall_s = event.ring, event.nodes, event.wall_s
         self._fresh()
@@ -155,7 +158,10 @@ class Group:
         return lost
 
     def group_changed(self, event: GroupChanged, now: Instant) -> tuple[NodeId, ...]:
-        """Apply CPG's new group; return the nodes that the view lost. If only the daemon left, the node is pending."""
+        """Apply a CPG group change, and return the nodes that left the view.
+
+        If a node's daemon left but the node is still in the ring, the node becomes `pending`: the daemon may be restarting.
+        """
         self.members = event.members
         self._fresh()
         down = {node for node, why in event.left if why is Departure.NODEDOWN}
@@ -185,7 +191,7 @@ class Group:
         self.epoch = replace(self.epoch, step=self.epoch.step + 1)
 
     def lose(self, node: NodeId) -> bool:
-        """Remove a node that left or was declared absent. Return False if it was neither in the view nor pending."""
+        """Remove a node that left or was declared absent. Return False if it was neither in the view nor in `pending`."""
         if node in self.ring_nodes:
             self.said.pop(node, None)
             self.unawaited.add(node)
@@ -196,7 +202,7 @@ class Group:
         return True
 
     def hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
-        """Record a Hello that was sent for this ring and this group. It opens a round if no round is open.
+        """Record a Hello that was sent for this ring and this group. Start a round (an exchange of Hellos) if none is open.
 
         A member sends one Hello per round, and only after its previous Hello was delivered. So a Hello is never counted in a
         later round by mistake.
@@ -211,7 +217,7 @@ class Group:
         self.unawaited.discard(sender)
 
     def stored(self, sender: NodeId, message: Stored) -> None:
-        """Record that a node has stored another corosync.conf, or that its corosync has loaded it."""
+        """Record which corosync.conf a node has stored, and which version its corosync has loaded."""
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], file=message.config, running=message.running)
         if sender in self.peers:
@@ -247,7 +253,7 @@ class Group:
             self.peers[sender] = replace(self.peers[sender], inventory=inventory)
 
     def came_into_force(self, committed: Committed) -> None:
-        """Record a committed configuration. Earlier Hellos for this ring and group do not contain it."""
+        """Record a committed corosync.conf. View formation needs this record, because earlier Hellos name the previous file."""
         if self.committed is None or committed.config.version > self.committed.config.version:
             self.committed = committed
 
@@ -263,7 +269,7 @@ class Group:
 
     @property
     def awaited(self) -> set[NodeId]:
-        """The nodes whose Hello is still missing. All group members must send one; at cluster startup, all ring nodes must."""
+        """The nodes whose Hello is still missing: members of the group, or at cluster startup any nodes of the ring."""
         there = {*self.here, *self.ring_nodes} if self.starting else {*self.here}
         return there - set(self.said) - self.unawaited
 
@@ -290,7 +296,7 @@ class Group:
         return formed
 
     def silent(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
-        """Return the nodes to declare absent because their Hello, heartbeat or daemon restart has timed out."""
+        """Return the nodes that must be declared absent, because their Hello, heartbeat or daemon restart is overdue."""
         found: set[NodeId] = set()
         if self.open and now >= self.round_since + hello_ms:
             found |= {node for node in self.awaited if now >= self.spoke.get(node, self.round_since) + hello_ms}

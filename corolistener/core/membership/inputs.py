@@ -1,8 +1,10 @@
-"""Defines the few values that lower layers of the core may read from higher layers. All other data is hidden from them.
+"""Defines the few values that lower layers of the core may read from higher layers. All other data is hidden from the lower
+layers.
 
 Membership needs these values because a heartbeat acknowledges the stored ledger version, and quorum is checked against
-corosync.conf. Both belong to higher layers. All values are read-only, and mypy checks that the objects of the higher layers
-provide them (decisions/0020)."""
+corosync.conf. The ledger and corosync.conf belong to higher layers. All values are read-only, and mypy checks that the objects
+of the higher layers provide them (decisions/0020).
+"""
 
 from collections.abc import Mapping, Set
 from typing import Protocol
@@ -86,7 +88,7 @@ class HoldersInput(Protocol):
 
 
 class RoleInput(Protocol):
-    """Whether this node acts as master, and when it leaves."""
+    """Whether this node acts as master, and the deadline for its graceful leave."""
 
     @property
     def acting(self) -> bool: ...

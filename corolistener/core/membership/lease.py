@@ -1,8 +1,9 @@
 """The lease is this node's right to act, for a limited time. It needs corosync's quorum in the current ring.
 
 votequorum's result is accepted only if it is also a majority of all votes (core/model/quorum): only such a majority rules out a
-second quorate partition. Events of CPG and quorum have no common order, so a quorum report is valid only for the ring whose id
-it contains. Lease: safety.md, "The argument", 1 and 2."""
+second quorate partition. CPG events and quorum events can arrive in any order, so a quorum report is valid only for the ring
+whose id it contains. Lease: safety.md, "The argument", 1 and 2.
+"""
 
 from dataclasses import dataclass, field
 
@@ -19,7 +20,7 @@ class Recount:
     - `had`: the last quorate ring.
     - `until`: when this node stops monitoring votequorum. Monitoring starts when quorum is lost in an unchanged ring: no node
       was lost, so the cause must be a reload or an operator.
-    - `since`: when votequorum began to require too many votes.
+    - `since`: the time since which votequorum's quorum threshold has been too high.
     """
 
     had: RingId = NO_RING
@@ -35,7 +36,7 @@ class Recount:
 
 @dataclass(slots=True)
 class Sent:
-    """A heartbeat that this node sent and received back in this ring. `heard`: the nodes whose heartbeats arrived later."""
+    """A heartbeat of this node that the current ring has delivered. `heard`: the nodes whose heartbeats arrived after it."""
 
     at: Instant
     heard: set[NodeId] = field(default_factory=set)
@@ -54,7 +55,7 @@ class Lease:
     """
 
     duration_ms: int
-    """The length of the lease (ms). It is the configured value, limited to the value that the other nodes assume."""
+    """The length of the lease (ms). This is the configured value, but at most the value that the other nodes rely on."""
     ever_held: bool = False
     """True if this process has ever held a lease."""
     ended_at: Instant | None = None
@@ -65,12 +66,12 @@ class Lease:
     returned: list[Sent] = field(default_factory=list)
     ends: Instant | None = None
     stalled: bool = False
-    """True if it was already logged that the ring does not deliver this node's heartbeat."""
+    """True if this node has already logged that its heartbeat is not being delivered."""
     stirred: bool = False
     """True if a heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
 
     def stalls_at(self, stalled_ms: int) -> Instant | None:
-        """Return when the heartbeat in flight must be logged as late; None if it was logged or does not exist."""
+        """Return when to log the heartbeat in flight as late; None if no unlogged heartbeat is in flight."""
         return Instant(self.in_flight + stalled_ms) if self.in_flight is not None and not self.stalled else None
 
     def valid(self, now: Instant) -> bool:
@@ -94,7 +95,7 @@ class Lease:
         self.ends = None
 
     def came_back(self, count: int) -> None:
-        """Record that this node's heartbeat was delivered in the ring in which it was sent."""
+        """Record that this node has received its own heartbeat, and that the ring has not changed since the sending."""
         if count == self.count and self.in_flight is not None:
             self.returned = [*self.returned[-3:], Sent(self.in_flight)]
             self.in_flight = None

@@ -10,6 +10,6 @@ def here(s: MembershipScope, node: NodeId) -> bool:
 
 
 def called(s: MembershipScope, node: NodeId) -> str:
-    """Return a node's name for operators, or `node` and its id if it has no name."""
+    """Return a node's name for operators. The fallback is the word `node` followed by the id."""
     entry = s.entry(node)
     return entry.name if entry is not None and entry.name else f"node {node}"

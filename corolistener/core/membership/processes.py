@@ -1,20 +1,20 @@
 """This module finds the daemon process of each node. Any process with access to corosync may join the daemons' group.
 
 CPG reports processes, but the rest of the core deals with nodes. The daemon of a node is the process that sent the node's last
-Hello. A Hello contains the daemon's process id, so a copy from another process is ignored. On this node, the daemon is this
-process.
+Hello. A Hello contains the daemon's process id, so a Hello that another process replays is ignored. On this node, the daemon is
+this process.
 
 - Only messages of daemons are accepted, with two exceptions. `DutiesReleased` (a daemon stopped permanently) is accepted from
   the process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of
   the node's processes are passed on, because they show that the node is not silent.
 - `Committed` and `Absent` affect how the next view is formed. If a process sends these messages before its Hello, they are
-  buffered until the Hello identifies the process as the daemon. They must not be lost: the other members of the former view
-  have already applied them, and all members of the next view must agree on files and members. A buffered `Absent` is dropped if
-  the absent node sends a Hello later.
+  buffered until the Hello identifies the process as the daemon. These messages must not be lost, because the other members of
+  the former view have already applied them. All members of the next view must agree on files and members. A buffered `Absent`
+  is dropped if the absent node sends a Hello later.
 - A node is in the group while any of its processes is in the group. Exception: the daemon has left, and all remaining processes
-  had joined before the daemon's Hello. The exception ends when any process joins, because all members must agree on the group,
-  and a new member cannot distinguish the remaining processes from a daemon whose Hello is still to come. View formation then
-  treats the node like a node with a silent daemon.
+  had joined before the daemon's Hello. The exception ends when any process joins, because all members must agree on the group.
+  A new member cannot distinguish the remaining processes from a daemon whose Hello is still to come. View formation then treats
+  the node like a node with a silent daemon.
 - A new member can identify a daemon only by a Hello that is delivered after the member joined. So the exception applies only if
   the daemon has sent a Hello since the last join. Otherwise, all members report a group change when any process of that node
   leaves, because that process could be the daemon.
@@ -22,7 +22,8 @@ process.
 - A killed daemon can leave the group after its successor has joined. So while a node has a new process in addition to its
   daemon, the other members list the node as restarting in their Hellos.
 
-This state changes only through CPG's events, in delivery order. Events without process ids (old scenarios) pass unchanged."""
+This state changes only through CPG's events, in delivery order. Events without process ids (old scenarios) pass unchanged.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -57,9 +58,9 @@ class Processes:
     gone: set[NodeId] = field(default_factory=set)
     known: set[NodeId] = field(default_factory=set)
     early: dict[tuple[NodeId, int], dict[NodeId | None, Event]] = field(default_factory=dict)
-    """Buffered messages from nodes whose daemon has not yet sent a Hello in this group, by sending node and process id.
+    """Messages that a process sent before its Hello in this group. There is one buffer for each (node id, process id).
 
-    Each buffer holds the last `Committed` (under the key None) and the last `Absent` about each node.
+    A buffer maps None to the last `Committed` message, and a node id to the last `Absent` message about that node.
     """
 
     def sift(self, event: Event, out: Out) -> tuple[Event, ...]:
@@ -124,7 +125,7 @@ class Processes:
             self.gone.clear()
             self.known.clear()
         self.gone &= set(self.here)
-        self.early.clear()  # a Hello that is sent after this group change already reflects the buffered messages
+        self.early.clear()  # no longer needed: each sender's next Hello reports the state that results from these messages
         return (GroupChanged(self._members, joined, tuple(lost.items())),)
 
     @property
@@ -139,7 +140,7 @@ class Processes:
         return (*self._spoke(node, pid, out), *early.values(), event)
 
     def _spoke(self, node: NodeId, pid: int, out: Out) -> tuple[Event, ...]:
-        """Record the process as its node's daemon. Return a group change if the node was in `gone`."""
+        """Record the process as its node's daemon. If the node had left the group, return an event for its return."""
         others = self.here.get(node, NO_PIDS) - {pid}
         for other in sorted(others - self.beside.get(node, NO_PIDS)):
             out.note(NoteCode.SECOND_PROCESS, node=node, pid=other, daemon=pid)

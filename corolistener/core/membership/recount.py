@@ -1,10 +1,11 @@
-"""This module restores quorum that was lost in a configuration reload, if votequorum does not restore it by itself.
+"""This module restores quorum that was lost in a configuration reload, if votequorum does not recover by itself.
 
 At a reload, every node reads its own file and announces its expected votes, but only if the number has changed on that node.
 Only such an announcement can lower the quorum threshold. While the nodes have different files, their announcements can race.
-For example, all nodes then expect 3 votes, but quorum needs 4. Later reloads do not correct this, because no number changes. So
-this module sets the expected votes explicitly. It always uses the number that the local corosync expects (decisions/0011).
-core/model/quorum checks for a majority of all votes."""
+For example, all nodes can end up expecting 3 votes while quorum still needs 4. Later reloads do not correct this, because no
+number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
+(decisions/0011). core/model/quorum checks for a majority of all votes.
+"""
 
 from collections.abc import Collection
 
@@ -16,7 +17,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 ARRIVES_MS = 1000
-"""How long to wait for votequorum's announcements of expected votes that may still be in flight (ms)."""
+"""How long (ms) to wait before correcting the expected votes, because votequorum's own updates may still be in flight."""
 WATCHED_MS = 50_000
 
 
@@ -34,13 +35,14 @@ def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
 def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
     """Return True if votequorum's quorum threshold is too high.
 
-    That is true if it exceeds both a majority of the locally expected votes and a majority of the present votes."""
+    The threshold is too high if it exceeds both a majority of the locally expected votes and a majority of the present votes.
+    """
     there = sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
     return quorum.own > 0 and max(quorum.own, there) // 2 + 1 < quorum.needed
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:
-    """Set the expected votes if votequorum does not correct itself. Retry if that was refused or had no effect."""
+    """Set the expected votes if votequorum does not correct itself. Retry if the change was refused or had no effect."""
     recount, quorum = s.recount, s.quorum
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
     if not watched or not asks_too_much(quorum, s.group.ring_nodes):

@@ -27,9 +27,9 @@ class Pace:
     deadline: Instant | None = None
     """Latest time of the next step if no event arrives."""
     due: Instant | None = None
-    """Latest time of the next full pass if no event arrives. Heartbeats and watchdog feeding continue without a pass."""
+    """Latest time of the next full reconciliation pass if no event arrives. Heartbeats and watchdog feeding need no pass."""
     last_pass_was_idle: bool = False
-    """True if the last full pass left no work, so that another pass is unnecessary until a new event arrives."""
+    """True if the last reconciliation pass left no work. The next pass is then needed only after a new event."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -89,7 +89,7 @@ class MembershipScope:
         return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
 
     def tell(self, key: str, code: NoteCode, **fields: object) -> None:
-        """Write a log entry only if it differs from the last one with this key."""
+        """Write a log entry, unless it repeats the previous entry with the same key."""
         text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
         if self.out.told.get(key) != text:
             self.out.told[key] = text

@@ -55,9 +55,11 @@ def tell_lost(
     alive: Collection[NodeId] = (),
     pending: Mapping[NodeId, Instant] | None = None,
 ) -> Facts:
-    """Report nodes that left the view without a graceful leave. `alive` and `pending`: see `NodesLost`. Nodes in `pending` may
-    return soon: a restart of corosync also stops the daemon, so they may only be restarting. If the rest of the view has no
-    quorum, this node ends its lease at once instead of letting the lease expire."""
+    """Report nodes that left the view without a graceful leave. `NodesLost` describes `alive` and `pending`.
+
+    Nodes in `pending` may return soon. They may only be restarting corosync, which stops the daemon first. If the rest of the
+    view has no quorum, this node ends its lease at once instead of letting the lease expire.
+    """
     for node in nodes:
         if node != s.me:
             s.out.note(NoteCode.LEFT, node=node, master=node == s.elected.master)
@@ -99,7 +101,7 @@ def weigh(s: MembershipScope) -> Facts:
 
 
 def _weigh_all(s: MembershipScope) -> Facts:
-    """Recompute `Quorum.wholes` if its inputs have changed. A quorum needs a majority in each of these node lists."""
+    """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
     if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
@@ -130,7 +132,7 @@ def corosync_lost(s: MembershipScope, now: Instant) -> Facts:
 
 
 def end_lease(s: MembershipScope, reason: Reason) -> Facts:
-    """End this node's right to act. The node can regain it only after a new view was formed."""
+    """End this node's right to act. The node can get a new lease only after a new view was formed."""
     s.standing.held_resources = s.standing.held_resources or s.role.acting or not s.duties.nothing_held
     yield LeaseExpired()
     if s.lease.ends is None and s.standing.epoch == Epoch():
@@ -144,7 +146,7 @@ def end_lease(s: MembershipScope, reason: Reason) -> Facts:
 
 
 def recalled(s: MembershipScope) -> None:
-    """Limit the lease duration to the value in the ledger. Other nodes rely on that value until this process is admitted."""
+    """Cap the lease duration at the value in the ledger. Other nodes rely on that value until a new value is committed."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.lease.duration_ms = min(s.lease.duration_ms, known.lease_ms)
@@ -162,7 +164,7 @@ def shorten(s: MembershipScope, lease_ms: int) -> None:
 
 
 def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
-    """Remove a node that a member declared absent. If it is this node, its lease ends and it must send a new Hello."""
+    """Remove a node that a member declared absent. If this node was declared absent, end its lease and send a new Hello."""
     if message.ring != s.group.ring:
         return
     s.out.note(NoteCode.ABSENT, node=message.node)
@@ -174,7 +176,7 @@ def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
 
 
 def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
-    """Remove a node that left gracefully. No node needs to wait for it."""
+    """Remove a node that left gracefully. The node has released everything, so the other nodes need no timeout."""
     s.out.note(NoteCode.FAREWELL, node=sender)
     yield NodeLeft(sender)
     s.group.lose(sender)
@@ -194,8 +196,10 @@ def duties_released_delivered(s: MembershipScope, sender: NodeId) -> Facts:
 
 
 def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
-    """Record that the sender has released its duties. The message is valid only in the view in which it was sent, because the
-    sender can take the duties again in a later view."""
+    """Record that the sender has released its master duties.
+
+    The message is valid only in the view in which it was sent, because the sender can take the duties again in a later view.
+    """
     peer = s.group.peers.get(sender)
     if peer is not None and message.line == s.group.epoch:
         s.group.peers[sender] = replace(peer, holding=False)
@@ -226,7 +230,7 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
 
 
 def _as_announced(s: MembershipScope) -> bool:
-    """Return True if the view has this node's current announcement, which may have changed after its Hello."""
+    """Return True if this node's boot id and timeouts are still the same as the view recorded from its Hello."""
     peer = s.group.peers.get(s.me)
     return peer is None or peer.known in (None, admission.announced(s))
 
@@ -240,8 +244,11 @@ def keep_up(s: MembershipScope, now: Instant) -> Facts:
 
 
 def _belong(s: MembershipScope) -> Facts:
-    """Record that this node is a member of a quorate view. If two partitions can both be quorate (two_node), the view does not
-    count as primary while an unreachable node could still run the service."""
+    """Record that this node is a member of a quorate view.
+
+    If two partitions can both be quorate (two_node), the view does not count as primary while an unreachable node could still
+    run the service.
+    """
     if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
     if not s.out.hello:
@@ -259,8 +266,8 @@ def _belong(s: MembershipScope) -> Facts:
 def _hello(s: MembershipScope) -> Facts:
     """Yield `HelloDue` if this node must send a Hello.
 
-    A Hello is due once in each open round. Outside a round, it is due if this node is not in the view, or if all members must
-    receive a change at the same time (`out.hello`).
+    A Hello is due once in each state exchange. At other times, a Hello is due if this node is not in the view, or if all
+    members must receive a change at the same time (`out.hello`).
     """
     group = s.group
     due = s.me not in group.said if group.open else s.me not in group.peers or s.out.hello
@@ -284,7 +291,7 @@ def beat(s: MembershipScope, now: Instant) -> None:
 
 
 def declare_absent(s: MembershipScope, now: Instant) -> None:
-    """Declare silent nodes absent. Only the responsive member with the lowest id does this."""
+    """Declare silent nodes absent. Among the members that still respond, only the member with the lowest id does this."""
     timing, group = s.config.timing, s.group
     lease_ms = timing.lease_ms if s.lease.valid(now) else None
     silent = group.silent(now, timing.hello_ms, lease_ms, timing.restart_ms)

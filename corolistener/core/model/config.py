@@ -58,7 +58,7 @@ class Cluster:
 
 
 class OnTakeover(Enum):
-    """What a new master does with the priorities in corosync.conf (behaviour, "Becoming master", 5)."""
+    """Whether a new master changes the node priorities in corosync.conf (behaviour, "Becoming master", 5)."""
 
     SWAP = "swap"
     KEEP = "keep"
@@ -95,7 +95,7 @@ class Serving:
 
     @property
     def announced_ms(self) -> int:
-        """How long other nodes must wait for the service to stop after this node's lease ends; 0 if `grace_ms` is enough."""
+        """How long (ms) after the end of this node's lease the service may still be stopping; 0 if `grace_ms` is enough."""
         return 0 if self.killable else self.stop_ms
 
 
@@ -116,13 +116,13 @@ class Timing:
     margin_ms: int = 1000
     agent_ms: int = 5000
     reconcile_ms: int = 90_000
-    """Time limit for a quarantined member to destroy outdated instances. One attempt may take 60 s (the lane timeout)."""
+    """Time limit for a quarantined member to destroy outdated instances. One destroy action may take up to 60 s."""
     start_grace_ms: int = 60_000
-    """How long fence agents wait, after the cluster starts, for a node that no member has seen yet."""
+    """How long fencing is delayed after cluster startup, for a node that no member has seen yet."""
 
     @property
     def orderly_ms(self) -> int:
-        """How long a service may take for a clean stop. The rest of `grace_ms` is reserved for killing it."""
+        """How long a service may take for a clean stop. The rest of `grace_ms` is reserved for killing the service."""
         return self.grace_ms - min(KILLING_MS, self.grace_ms // 4)
 
     def pause_ms(self, failures: int, first_ms: int = 0) -> int:
@@ -140,7 +140,7 @@ class Timing:
 
     @property
     def holder_deadline_ms(self) -> int:
-        """The maximum time that a former master needs to stop the service after the other nodes lost contact with it."""
+        """The maximum time from losing contact with a former master until that master has stopped the service."""
         return self.lease_ms + self.grace_ms
 
 
@@ -150,7 +150,7 @@ class OnShutdown(Enum):
     MIGRATE = "migrate"
     STOP = "stop"
     REFUSE = "refuse"
-    """The node stays until its VMs are gone, or until it is asked to leave a second time."""
+    """The node stays in the cluster until it has no VMs, or until it is asked to leave a second time."""
 
 
 class EvictionPolicy(Enum):
@@ -163,7 +163,7 @@ class EvictionPolicy(Enum):
 
 
 class ProofKind(OpenEnum):
-    """The kinds of proof that an incarnation of a node runs nothing any more (safety.md, "The argument", 5)."""
+    """The ways to prove that a lost node has stopped its VMs and the service (safety.md, "The argument", 5)."""
 
     FAREWELL = "farewell"
     AGENT = "agent"
@@ -181,7 +181,7 @@ class VmConfig:
     - `proofs`: the accepted kinds of proof that a lost node runs nothing.
     - `agents`: the nodes that this node can fence.
     - `parallel_starts`: how many VMs may start on a node at once.
-    - `weak`: why this node's watchdog may pause together with the node, or ''.
+    - `weak`: why this node's watchdog may stop counting when the node hangs or is paused; '' if the watchdog is reliable.
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     """
 
@@ -219,6 +219,6 @@ class Config:
     """Names and values of the settings that other members rely on. Settings with their default value may be missing."""
     serving: Serving = Serving()
     pid: int = 0
-    """The id of this process; 0 if unknown. It distinguishes this daemon's Hello from a copy that another process replays."""
+    """The id of this process; 0 if unknown. The Hello contains this id, so that a replay by another process is detected."""
     protocol: int = PROTOCOL
     """The highest protocol level that this version supports. Only simulated nodes have a different value."""

@@ -1,8 +1,9 @@
 """Preserves ledger data that newer daemon versions add. During a rolling upgrade, all versions share one ledger.
 
 The fields of a ledger row never change. An older daemon would drop a new field. Two ledgers with the same version could then
-have different content. New data goes into `later`, by name, or into a row of another kind (`Extra`). A version that does not
-know such data stores it and passes it on (docs/decisions/0018)."""
+have different content. New data goes into `later`, by name, or into a row of another kind (`Extra`). An older daemon stores and
+forwards such data without interpreting it (docs/decisions/0018).
+"""
 
 from dataclasses import dataclass
 from enum import Enum

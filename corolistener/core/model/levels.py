@@ -1,7 +1,8 @@
 """Protocol levels: numbers that show which data the daemons of different versions understand (decisions/0022).
 
-A new version needs the next level if it writes something that older daemons cannot use. It then raises `PROTOCOL`, adds a
-constant `..._SINCE` here, and writes the new data only if the level of the view is at least that constant (`Group.level`)."""
+A new version needs the next level if it writes data that older daemons cannot use. That version raises `PROTOCOL`, adds a
+constant `..._SINCE` here, and writes the new data only if the level of the view is at least that constant (`Group.level`).
+"""
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""

@@ -1,8 +1,9 @@
 """A VM's needs are the things that a node must provide for the VM, besides capacity and shared storage.
 
-A need is a text: a kind, a space and a name, for example `bridge vmbr0`. The node that has the VM reads the needs from the
+A need is a string of the form `KIND NAME`, for example `bridge vmbr0`. The node that has the VM reads the needs from the
 definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger. Each node reports in advance
-which needs it cannot meet (`Capacity.lacks`). An older daemon sends no such report, and is assumed to meet all needs."""
+which needs it cannot meet (`Capacity.lacks`). An older daemon sends no such report, and is assumed to meet all needs.
+"""
 
 import json
 from collections.abc import Iterable
@@ -19,23 +20,25 @@ CPU_KEY = "cpu"
 """The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
 libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
 OWN = "its"
-"""Marks a need as data that exists only on the VM's current node, such as `its firmware variables`. A live migration copies
-this data to the destination."""
+"""The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
+copies this data to the destination.
+"""
 NEEDS_MOST, LENGTH_MOST = 96, 256
-"""Maximum number of needs of a VM, and maximum length of a need in characters. Needs beyond these limits are ignored, so the VM
-may be placed on a node where it cannot start."""
+"""Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
+these limits are ignored, so the VM may be placed on a node where it cannot start.
+"""
 LACKS_MOST = 256
-"""Maximum number of unmet needs that a node reports. If there are more, the node reports only their kinds."""
+"""Maximum number of unmet VM requirements that a node reports. Above this limit, the node reports only their kinds."""
 
 
 def stored(needs: Iterable[str], cpu: str = "") -> Later:
-    """Return `Vm.later` with these needs. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
+    """Encode a VM's requirements (`needs`) for `Vm.later`. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
     found = sorted({each for each in needs if len(each) <= LENGTH_MOST})
     return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(found[:NEEDS_MOST])))
 
 
 def updated(old: Later, reported: Later) -> Later:
-    """Return `Vm.later`, updated from a report. Keys that newer versions added are kept, because older nodes omit them."""
+    """Return `Vm.later`, updated from a report. Unknown keys are kept, because a report from an older daemon omits them."""
     if not reported or reported == old:
         return old
     unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY)}
@@ -52,20 +55,20 @@ def _read(later: Later, key: str = KEY) -> frozenset[str]:
 
 
 def free_name(name: VmName) -> str:
-    """Return the requirement that no other VM on the node has this name. The master checks it for every VM and node."""
+    """Return the requirement that no other VM on the node has this name. The master checks this for every VM and node."""
     return f"name {name}"
 
 
 def needs_of(vm: Vm) -> frozenset[str]:
-    """Return the needs of a VM; an empty set if its node reported no needs, or used a format that this version cannot read."""
+    """Return what a VM requires from a node. The set is empty if nothing was reported, or if the format is unknown."""
     return _read(vm.later) if vm.later else frozenset()
 
 
 @lru_cache(maxsize=1 << 10)
 def of_cpu(cpu: str) -> frozenset[str]:
-    """Convert a CPU description (`MODEL -DISABLED +REQUIRED ...`) to needs.
+    """Convert a CPU description (`MODEL -DISABLED +REQUIRED ...`) to requirements for a node.
 
-    Each required feature is a separate need, so that an error message can name the missing feature.
+    Each required feature is a separate requirement, so that an error message can name the missing feature.
     """
     words = cpu.split()
     model = " ".join(("cpu", *(word for word in words if not word.startswith("+"))))
@@ -73,26 +76,29 @@ def of_cpu(cpu: str) -> frozenset[str]:
 
 
 def live_needs(vm: Vm) -> frozenset[str]:
-    """Return the needs that apply only to a live migration of the VM."""
+    """Return the additional requirements that the destination of a live migration must meet."""
     return frozenset[str]().union(*map(of_cpu, _read(vm.later, CPU_KEY)))
 
 
 @lru_cache(maxsize=1 << 14)
 def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
-    """Return the `needs` that a node does not meet. `lacks` is the node's report of unmet needs. Needs of kind OWN are always
-    returned, because only the VM's current node meets them."""
+    """Return the VM requirements (`needs`) that a node does not meet. `lacks` is the node's report of what it lacks. Needs of
+    kind OWN are always returned, because only the VM's current node meets them.
+    """
     return frozenset(each for each in needs if each in lacks or _kind(each) in lacks or _kind(each) == OWN)
 
 
 def bounded(lacks: Iterable[str]) -> frozenset[str]:
-    """Return the unmet needs that a node reports. If there are too many, return only their kinds: a reported kind means that
-    the node meets no need of that kind."""
+    """Return the unmet VM requirements (needs) for this node's report.
+
+    If there are too many, return only their kinds. The node is then assumed to meet no requirement of those kinds.
+    """
     found = frozenset(lacks)
     return found if len(found) <= LACKS_MOST else frozenset(map(_kind, found))
 
 
 def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
-    """Return the VM with its needs for a live migration: without the needs of kind OWN, and with the needs in `more`."""
+    """Return a copy of the VM for planning a live migration. Requirements of kind OWN are removed, and `more` is added."""
     needs = needs_of(vm)
     kept = {each for each in needs if _kind(each) != OWN} | more
     return vm if kept == needs else replace(vm, later=updated(vm.later, ((KEY, json.dumps(sorted(kept))),)))

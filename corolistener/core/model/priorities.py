@@ -12,7 +12,7 @@ def rank(entries: Iterable[NodeEntry]) -> tuple[NodeEntry, ...]:
 
 
 def swapped(entries: Iterable[NodeEntry], master: NodeId) -> tuple[tuple[NodeId, int], ...]:
-    """Return the priorities that change when `master` swaps its priority with the highest one; () if none change.
+    """Return the priorities that change when `master` swaps priorities with the highest-ranked node; () if nothing changes.
 
     The swap only exchanges numbers that the administrator chose; it creates no new number. Nothing changes if `master` already
     has the highest priority.

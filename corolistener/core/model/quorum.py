@@ -1,8 +1,9 @@
 """Checks that a quorum is a majority of all existing votes, regardless of the votes that votequorum currently expects.
 
 votequorum alone does not prevent two quorate parts of a cluster. Two such parts can exist if expected_votes is lower than the
-sum of all votes, if last_man_standing or `corosync-quorumtool -e` has lowered it, or if one part has loaded a shorter nodelist.
-Rule: safety.md, "Rules that attacks on the running system added", 3."""
+sum of all votes, if last_man_standing or `corosync-quorumtool -e` has lowered expected_votes, or if one part has loaded a
+shorter nodelist. Rule: safety.md, "Rules that attacks on the running system added", 3.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -61,9 +62,8 @@ def wholes(
     - `known`: the nodes in the ledger now, and the nodes in the ledger when it was last fully committed.
     - `votes`: the votes of nodes that are in no nodelist; the default is 1.
 
-    Each set in `known` is also returned as a separate list. Otherwise, nodes that were added while other nodes were away could
-    form a majority in which no node has the committed data. Such a list is omitted if it is redundant, for example after a
-    single node was added.
+    Each set in `known` is also returned as a separate list. Otherwise, newly added nodes could form a majority without any node
+    that has the committed data. Such a list is omitted if it is redundant, for example after a single node was added.
     """
     entries = [{entry.id: entry.votes for entry in listed} for listed in lists]
     every = {node: votes.get(node, 1) for nodes in known for node in nodes}
@@ -76,7 +76,7 @@ def wholes(
 
 
 def _additional(alone: list[Whole], found: list[Whole], device: int) -> list[Whole]:
-    """Return the node lists in `alone` that need their own majority check, because the checks of `found` do not cover them."""
+    """Return the node lists in `alone` that need a separate majority check. The checks of `found` cover the other lists."""
     apart = [each for each in alone if not all(_meet(whole, each) for whole in found)]
     # In each additional list, the quorum device must have fewer votes than all nodes of the list together.
     return [Whole(each.votes, min(device, each.all - 1)) for each in apart]
@@ -123,7 +123,7 @@ class Quorum:
         return bool(self.needed) and self._of(nodes) + self.device >= self.needed and self.most(nodes, self.device)
 
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
-        """Return whether `nodes` have quorum without the quorum device. If so, every primary view included one of `nodes`."""
+        """Return whether `nodes` have quorum without the quorum device. If so, they overlap with every earlier primary view."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
         return bool(self.needed) and self._of(nodes) >= self.needed and self.most(nodes, 0)
 
@@ -133,5 +133,5 @@ class Quorum:
         return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
 
     def _of(self, nodes: Iterable[NodeId]) -> int:
-        """Return the votes of these nodes. Every heartbeat calls this, so it must be fast."""
+        """Return the votes of these nodes. This function must be fast, because it runs for every heartbeat."""
         return sum(map(self.votes.__getitem__, self.votes.keys() & nodes))

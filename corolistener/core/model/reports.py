@@ -14,17 +14,17 @@ class Pause(Enum):
     """Why a SUSPENDED instance is paused. These are the values of `Report.pause`."""
 
     OTHER = ""
-    """No known reason, for example after a migration has ended."""
+    """The reason for the pause is unknown, for example after a migration has ended."""
     CALL = "call"
     """The hypervisor was asked to suspend the instance, by this node or by a user."""
     USER = "user"
     """The VM's user suspended the instance and wants it to stay suspended."""
     NODE = "node"
-    """This node suspended the instance, because this node had no lease and the VM was unknown to the other nodes."""
+    """This node suspended the instance while it had no lease, and the other nodes did not know about the VM."""
     BUSY = "busy"
     """The hypervisor is running a job on the instance (migration, dump, save, snapshot) and may resume it automatically."""
     STARTING = "starting"
-    """The instance is being started and may then begin to run automatically."""
+    """The instance is paused while the hypervisor starts it up. The hypervisor may then resume it automatically."""
     IO_ERROR = "io-error"
     PANICKED = "panicked"
     WATCHDOG = "watchdog"
@@ -45,9 +45,9 @@ class Report:
     - `state`: the state of the instance; None if the state is uncertain.
     - `generation`: the generation in which the instance was started; 0 if unknown.
     - `rogue`: True if the instance was started outside the cluster's control, although the VM belongs on another node.
-    - `stuck`: why the instance was not migrated.
+    - `stuck`: why the migration of the instance failed or could not start.
     - `unmanaged`: why the member would not adopt the instance, or ''.
-    - `let_go`: True if the instance is unmanaged because of its own metadata.
+    - `let_go`: True if the instance's metadata marks it as unmanaged.
     - `pause`: why the instance is suspended, as a `Pause` value, if known. A newer daemon may send an unknown value.
     - `unkept`: why the member cannot store the VM's definition. Other nodes need the definition to start the VM.
     - `immovable`: why the hypervisor would refuse to migrate the instance, and how to correct that.
@@ -70,9 +70,9 @@ class Trouble:
     """A report that the sender cannot keep a VM running, or cannot move the VM away during maintenance.
 
     - `why`: the reason.
-    - `given_up`: the generation of the VM in which the sender has stopped retrying.
-    - `elsewhere`: the generation in which another node should take the VM. Until then, the sender keeps the instance and
-      continues to retry.
+    - `given_up`: the VM's generation, if the sender has stopped trying to start the VM; else 0.
+    - `elsewhere`: the VM's generation, if the sender wants another node to take the VM; else 0. Until the VM moves, the sender
+      keeps the instance and continues to retry.
     """
 
     name: VmName
@@ -94,7 +94,7 @@ class Inventory:
 
     The other fields list VMs that do not run:
 
-    - `dormant`: VMs of the ledger that are defined on the node.
+    - `dormant`: managed VMs that are defined on the node.
     - `undefined`: VMs that belong on the node, but whose definition a user has removed.
     - `blocked`: VMs whose name is taken by another VM's definition on the node, each with the UUID of that other VM.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.

@@ -1,8 +1,10 @@
 """The ledger as one versioned value: the placements of VMs, the announcements of nodes, and proofs.
 
 All members of a primary view apply the same rows in the same order, so equal versions mean equal content. A version is
-(sequence of a quorate ring, term in that ring, index). A later quorate view has a higher version than any partition that has
-lost quorum. So the highest version in a quorum contains every committed change. Rules: safety.md, "The argument", 3 and 4."""
+(sequence of a quorate ring, term in that ring, index). The ledger of a later quorate view has a higher version than the ledger
+of any partition that has lost quorum. So the highest version in a quorum contains every committed change. Rules: safety.md,
+"The argument", 3 and 4.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -49,7 +51,7 @@ class Placed:
     - `on`: True if the VM should run, False if its user shut it down.
     - `frozen`: why all decisions about the VM are blocked, or ''.
     - `tried`: the nodes that failed to keep the VM running since an operator last requested a start or a move.
-    - `asked`: True if the destination must report again whether any part of the VM arrived there (core/recovery/migration).
+    - `asked`: True if the destination must report again whether it has an instance of the VM (core/recovery/migration).
     """
 
     vm: Vm
@@ -65,8 +67,7 @@ class Placed:
 
     @property
     def relocatable(self) -> bool:
-        """True if the VM must be relocated when its node is lost. False for a moving VM, until `migration.ended` has ended the
-        move."""
+        """True if the VM must be relocated when its node is lost. False while the VM is moving (see `migration.ended`)."""
         return self.on and not self.frozen and not self.to
 
     @property
@@ -77,11 +78,12 @@ class Placed:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A node's announcement: its boot id and its timeouts. If the node is lost, it has suspended all its VMs or has been reset
-    when these timeouts expire.
+    """A node's announcement: its boot id and its timeouts. When these timeouts expire after the node's loss, the node has
+    either suspended all its VMs or been reset.
 
     - `watchdog_ms`: the timeout of the node's watchdog, as read back from the device; 0 if no watchdog is armed.
-    - `weak`: why the watchdog may pause together with the node (a virtual machine, or a software watchdog), or ''.
+    - `weak`: why the watchdog may stop counting when the node hangs or is paused (a virtual machine, or a software watchdog),
+      or ''.
     - `stop_ms`: how long a service that cannot be killed may still run after the node's lease ends; 0 if `grace_ms` is enough.
     """
 
@@ -97,7 +99,10 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Proven:
-    """Proof that this incarnation of a lost node runs nothing any more. `by`: the source of the proof, as text."""
+    """A ledger row with the proof that a lost node has stopped its VMs and the service.
+
+    The proof is valid for one boot of the node. `by` describes the source of the proof.
+    """
 
     node: NodeId
     boot: str
@@ -172,7 +177,7 @@ class Rows:
             gone = (gone | set(rows.forgotten)) - {each.vm.name for each in rows.placed}
             voided = (voided | set(rows.voided)) - {each.node for each in rows.proven}
             recalled = (recalled | set(rows.recalled)) - {each.node for each in rows.maintenance}
-            dismissed |= set(rows.dismissed)  # keep a re-added node in this set, so that its old rows are still deleted
+            dismissed |= set(rows.dismissed)  # a node that is added again stays in this set, so that its old rows are deleted
             calm = rows.calm or (calm and rows.panic is None)
             extras |= {(each.kind, each.key): each for each in rows.extras}
         return replace(
@@ -193,8 +198,8 @@ EMPTY = Rows()
 class Ledger:
     """The content of the ledger. The version is stored separately.
 
-    - `cluster`: an id that is created in the very first term; '' before that. It distinguishes the ledgers of two clusters that
-      have the same name.
+    - `cluster`: the cluster id, which is created in the first term; '' before that. The id distinguishes the ledgers of two
+      clusters that have the same name.
     - `owned`: True once the ledger has had a change, which requires a committed first term. Until then, `cluster` is not final:
       if the few nodes that stored the first term are lost, the other nodes open a new first term.
 
@@ -304,7 +309,7 @@ class Ledger:
         )
 
     def proven(self, node: NodeId) -> Proven | None:
-        """Return the proof about the newest known incarnation of a node, or None."""
+        """Return the proof that a node runs nothing, if the proof is about the node's latest known boot; else None."""
         proof, known = self.proofs.get(node), self.known.get(node)
         return proof if proof is not None and (known is None or proof.boot == known.boot) else None
 

@@ -8,8 +8,9 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True, order=True)
 class RingId:
-    """corosync's id of one ring: sequence number and representative. Only this id relates CPG events to quorum events. `seq`
-    never decreases from one primary view to the next, because any two quorate rings share a node."""
+    """corosync's id of one ring: sequence number and representative. Only this id can match CPG events with quorum events.
+    `seq` never decreases from one primary view to the next, because any two quorate rings share a node.
+    """
 
     seq: int
     node: NodeId
@@ -34,7 +35,7 @@ class Epoch:
 
 @dataclass(frozen=True, slots=True)
 class Arrival:
-    """When a daemon entered a ring: the ring's sequence, and the Unix time of its node. It is only shown to operators."""
+    """When a daemon entered a ring: the ring's sequence number, and the Unix time on that node. Used only for display."""
 
     seq: int = 0
     wall_s: int = 0
