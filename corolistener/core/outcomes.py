@@ -38,11 +38,11 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DELEGATION: delegation.finished,
     Owner.REQUESTS: vm_requests.finished,
 }
-"""The function that handles outcomes for each owner. It returns False if the owner no longer waits for the ticket."""
+"""The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""
 
 
 def deliver(s: State, event: Finished, now: Instant) -> None:
-    """Pass an outcome to the owner of its ticket. Log a failure that no owner waits for."""
+    """Pass an outcome to the owner of its ticket. If the action failed and no owner waits for it, log the failure."""
     owner, outcome = s.out.owners.pop(event.ticket, None), event.outcome
     if owner is not None and OWNERS[owner](s, event.ticket, outcome, now):
         return

@@ -46,7 +46,7 @@ UNELECTING = (
 
 
 def electing(event: Event) -> bool:
-    """Return whether the event may change an input of the election: ring, group, quorum, members' own reports, settings."""
+    """Return whether the event may change an input of the election: ring, group, quorum, members' reports, settings."""
     if isinstance(event, Delivered):
         return not isinstance(event.message, UNELECTING)
     of_vms = Listed | InstanceChanged | Defined | DefinitionsListed
@@ -54,7 +54,7 @@ def electing(event: Event) -> bool:
 
 
 def ends_there(action: Action) -> bool:
-    """Return whether this action needs no follow-up pass. That is true if every result of the action arrives as a new event."""
+    """Return whether this action needs no follow-up pass, because all its results arrive as new events."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory)
     return isinstance(action, Record | FeedWatchdog)
@@ -95,7 +95,7 @@ def _awaits_start_order(s: State) -> bool:
 def looked_at(s: State) -> tuple[int, ...]:
     """Return the inputs of a pass that can change with any event. A change of these inputs forces a full pass.
 
-    The inputs are the committed ledger index, as far as it affects this node, and the change counters of this node's VMs.
+    The inputs are the index of the last committed ledger change that affects this node, and the change counters of its VMs.
     """
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     mattering = (

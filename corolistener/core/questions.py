@@ -70,7 +70,7 @@ class Questions:
         return status_of(self.state, now)
 
     def reason_not_to_start(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
-        """Return why this VM must not start on this node now, whoever starts it; '' if the start is allowed.
+        """Return why this VM must not start on this node now, even if a user starts it; '' if the start is allowed.
 
         - `uuid`: the UUID of the VM; '' if unknown.
         - `sharing`: the VMs that share a disk with this VM.
@@ -86,7 +86,7 @@ class Questions:
         return roster_of(self.state)
 
     def files(self) -> Files:
-        """Return this node's corosync.conf and the one in force."""
+        """Return the state of this node's corosync.conf and of the corosync.conf that is in force in the cluster."""
         return files_of(self.state)
 
     def awaited(self) -> tuple[NodeId, ...]:
@@ -94,7 +94,7 @@ class Questions:
         return tuple(self.state.fencing.awaited)
 
     def placements(self) -> tuple[Version, Mapping[VmName, Placed]]:
-        """Return the version of this node's ledger, and its placements. They are valid until the next step."""
+        """Return the version and the placements of this node's ledger. The result is valid until the core's next step."""
         return self.state.replica.version, self.state.replica.ledger.placements
 
     def running_on(self, node: NodeId) -> list[VmName]:
@@ -102,11 +102,11 @@ class Questions:
         return [row.vm.name for row in self.state.replica.ledger.on(node) if row.on]
 
     def vms(self, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
-        """Return the status of the selected VMs, sorted by name, and whether there are more."""
+        """Return the status of the selected VMs, sorted by name, and whether another page of results follows."""
         return vms_of(self.state, selection)
 
     def vm_counts(self) -> tuple[Counter[str], Counter[str]]:
-        """Return the number of VMs in each state, and the number of waiting VMs for each reason."""
+        """Return the number of VMs in each state, and the number of VMs that wait to run, grouped by reason."""
         return counts_of(self.state)
 
     def unmanaged(self) -> list[tuple[NodeId, Report]]:

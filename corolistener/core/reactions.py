@@ -1,4 +1,4 @@
-"""Maps each fact that the membership package reports to its handlers. The handlers run in the listed order.
+"""Lists the handlers for each fact that the membership package reports. The handlers run in the listed order.
 
 The membership package does not import these functions. Their order matters in only a few places:
 - Fencing runs before mastership. Fencing records when a lost node was last seen, and mastership needs that time to compute how
@@ -84,7 +84,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
 
 
 def take(s: State, facts: Facts, now: Instant) -> None:
-    """Run all reactions to a fact before the next fact is computed."""
+    """Run all handlers of a membership fact before the next fact is computed."""
     for fact in facts:
         for react in REACTIONS[type(fact)]:
             react(s, fact, now)

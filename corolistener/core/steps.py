@@ -1,6 +1,7 @@
 """The reconciliation pass runs one step for each part of the core. The order is fixed; each step's docstring explains why.
 
-A step returns the times at which it must run again if no event arrives. Times that are not in the future are ignored."""
+Each step returns its deadlines: the times at which the step must run again, even without an event. Times that are not in the
+future are ignored."""
 
 from collections.abc import Callable, Iterable
 
@@ -40,8 +41,8 @@ def _membership(s: State, now: Instant) -> Deadlines:
 
 
 def _mastership(s: State, now: Instant) -> Deadlines:
-    """Decide whether this node acts as master, and take or release duties. This step runs before all other work of the master,
-    which depends on that decision. So the cloud IP also moves before slower work begins."""
+    """Decide whether this node acts as master, and take or release duties. This step runs early, because all other work of the
+    master depends on that decision. As a result, the cloud IP also moves before slower work begins."""
     service_limits.believed(s)
     ability.proceed(s, now)
     mastership.act(s, now)
@@ -64,14 +65,14 @@ def _requests(s: State, now: Instant) -> Deadlines:
 
 
 def _announcements(s: State, now: Instant) -> Deadlines:
-    """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master readmits no node during a
-    transaction."""
+    """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master must not readmit a
+    quarantined node while corosync.conf is being changed."""
     mastership.say(s, now)
     return (s.role.farewell_at,)
 
 
 def _ledger(s: State, now: Instant) -> Deadlines:
-    """Replicate the ledger. This step runs before the VM step, so that the write that commits a placement starts early."""
+    """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
     replication.keep(s, now)
     return replication.deadline(s), *s.definitions.deadline()
 
@@ -95,15 +96,15 @@ def _reminders(s: State, now: Instant) -> Deadlines:
 
 
 def _fencing(s: State, now: Instant) -> Deadlines:
-    """Track and fence lost nodes. This step runs before recovery, so that a new proof and the placements that follow from it
-    are one change of the ledger."""
+    """Track and fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
+    node is off and the new placements of its VMs."""
     proofs.count_absence(s, now)
     agents.proceed(s, now)
     return *agents.deadline(s), *proofs.deadline(s, now)
 
 
 def _recovery(s: State, now: Instant) -> Deadlines:
-    """Propose the next ledger change. This step follows the VM step, so that suspensions on this node are dispatched first."""
+    """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
     relocation.decide(s, now, lambda: vm_requests.next_rows(s))
     return migration.due(s) if s.role.acting else ()
 

@@ -115,8 +115,8 @@ ANYWHERE_INSIDE: dict[str, dict[str, Check]] = {
     "resources": {"watchdog_timeout": U32},
     **{name: {"poll_period": unsigned64} for name in RULES if name.startswith("resources.")},
 }
-"""For each section, the keys that corosync matches by name alone instead of by full path. These keys are therefore also checked
-in nested sections that have no rules of their own."""
+"""For each section, the keys that corosync recognizes by their name, regardless of the full path. These keys are therefore also
+checked in nested sections that have no rules of their own."""
 
 ONLY = {"uidgid": ("uid", "gid"), "totem.interface.member": ("memberaddr",)}
 """The sections that reject unknown keys, each with the keys that it allows."""
@@ -143,7 +143,7 @@ def _stray(entry: Entry, rules: str) -> bool:
 
 
 def _sections(section: Section, rules: str) -> Iterator[tuple[Section, str]]:
-    """Yield each section together with the name of its validation rules, which may be inherited from a parent section."""
+    """Yield each section with the name of its rule set. A section may inherit the rule set of a parent section."""
     yield section, rules
     for inner in section.subsections:
         yield from _sections(inner, inner.path if inner.path in RULES else rules)

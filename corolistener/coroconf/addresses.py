@@ -22,7 +22,7 @@ def family(text: str) -> str:
 
 
 def parsed(text: str) -> Address | None:
-    """The IP address, without its zone; None for a host name. An IPv4 address in IPv6 form (::ffff:10.9.0.2) becomes IPv4."""
+    """Return the IP address without its zone; None for a host name. An IPv4-mapped address (::ffff:10.9.0.2) becomes IPv4."""
     try:
         address = ip_address(text.partition("%")[0])
     except ValueError:
@@ -43,7 +43,7 @@ def meaning(text: str) -> str:
 
 
 def is_loopback(text: str) -> bool:
-    """Return whether the text is a loopback address, or a well-known name of one such as localhost."""
+    """Return whether the text is a loopback address, or a well-known loopback name such as localhost."""
     address = parsed(text)
     return meaning(text) in LOOPBACK_NAMES if address is None else address.is_loopback
 

@@ -21,8 +21,7 @@ from corolistener.coroconf.validate_words import KNOWN
 from corolistener.errors import ConfigError
 
 OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "netmtu", "tags", "to_file"))
-"""Keys that are not converted: corosync 3 accepts them, but ignores their cman values or interprets those
-values differently."""
+"""Keys that are not converted, because corosync 3 ignores them or interprets their values differently from cman."""
 SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
 """The log subsystems of OpenAIS that corosync 3 still has."""
 POWERLESS = frozenset(
@@ -78,7 +77,7 @@ class _Work:
         return next((each.attrib for each in self.all(path, parent)), {})
 
     def add(self, path: str, values: Mapping[str, str]) -> None:
-        """Add a section to corosync.conf. Empty values are left out."""
+        """Add a section to corosync.conf. Keys with empty values are omitted."""
         above, _, name = path.rpartition(".")
         parent = self.document.sections(above)[-1] if above else self.document.root
         try:
@@ -122,7 +121,7 @@ def convert(text: bytes, path: str) -> Converted:
     work.all("clusternodes")
     work.all("fencedevices")
     for device in work.all("fencedevices/fencedevice"):
-        device.attrib.clear()  # a fence device is marked as converted only at the end, because several nodes may share it
+        device.attrib.clear()  # mark fence devices as converted only after all nodes, which may share them
     notes = dict.fromkeys([*work.notes, *_remaining(work, root)])
     return Converted(decoded(work.document.to_bytes()), settings, list(notes))
 
@@ -265,11 +264,11 @@ def _call(work: _Work, device: Element) -> Values:
 
 
 def _quoted(text: str) -> str:
-    return json.dumps(text, ensure_ascii=False)  # the escapes of JSON are valid in TOML
+    return json.dumps(text, ensure_ascii=False)  # JSON string escapes are also valid in TOML
 
 
 def _remaining(work: _Work, element: Element) -> Iterator[str]:
-    """Yield a note for each attribute and element that no step has converted. Values may be passwords, and are not shown."""
+    """Yield a note for each attribute and element that no step has converted. The notes omit values, which may be passwords."""
     for key in element.attrib:
         yield f"{key} of <{element.tag}> is left out: {ADVICE.get(key, 'it has no counterpart')}"
     for child in element:

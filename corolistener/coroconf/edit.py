@@ -1,8 +1,8 @@
-"""Edits corosync.conf. Each function returns a new Document, in which only the edited bytes differ.
+"""Edits corosync.conf. Each function returns a new Document and leaves all bytes outside the edit unchanged.
 
 New lines copy the format of their neighbours: the indentation, the blanks around colon and brace, and the line ending. Every
-result is parsed again before it is returned. Text that cannot be written in corosync.conf raises ConfigError: a value with a
-line break, with an opening brace or with blanks at its ends, or a line that becomes too long.
+result is parsed again before it is returned. The functions raise ConfigError if a line would become too long, or if a value
+contains a line break, an opening brace, or leading or trailing blanks.
 """
 
 from collections.abc import Iterable, Sequence
@@ -23,7 +23,7 @@ def set_value(document: Document, section: Section, key: str, value: str) -> Doc
 
 
 def set_values(document: Document, key: str, values: Iterable[tuple[Section, str]]) -> Document:
-    """Set `key` in several sections, each to its own value. No section may contain another. The result is parsed only once."""
+    """Set `key` in several sections, with one value per section. The sections must not be nested. Parses the result once."""
     edits, shown = list[Edit](), ""
     for section, value in values:
         entry = section.entry(key)
@@ -62,7 +62,7 @@ def remove_section(document: Document, section: Section) -> Document:
 
 
 def add_section(document: Document, parent: Section, name: str, entries: Pairs) -> Document:
-    """Return the document with a new section: after the parent's last section of this name, or else at the parent's end."""
+    """Return the document with a new section, added after the last section of the same name or at the end of the parent."""
     siblings = [sibling for sibling in parent.subsections if sibling.name == name]
     at = siblings[-1].end if siblings else parent.end - 1
     opening = _model_opening(document, parent, siblings)
@@ -116,7 +116,7 @@ def _ending(document: Document) -> bytes:
 
 
 def _step(document: Document) -> bytes:
-    """Return the indentation of one level, copied from the first section with indented content. The default is a tab."""
+    """Return one level of indentation, as used by the first section that has indented content. The default is a tab."""
     for section in (document.root, *(item for item in document.root.walk() if isinstance(item, Section))):
         if section.path and section.items:
             outer = document.lines[section.line - 1].before

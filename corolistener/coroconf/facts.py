@@ -24,7 +24,7 @@ NODEID_MAX = 2**32 - 1
 LINKS = 8
 """The maximum number of links: corosync 3 has links 0 to 7."""
 FLAGS = ("wait_for_all", "last_man_standing", "auto_tie_breaker", "allow_downscale")
-"""The options of votequorum, besides votes and two_node (votequorum(5))."""
+"""The options of votequorum, other than the vote counts and two_node. See votequorum(5)."""
 ON_OFF = {"on": True, "yes": True, "1": True, "off": False, "no": False, "0": False}
 
 

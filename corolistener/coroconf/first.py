@@ -1,4 +1,4 @@
-"""Builds the initial corosync.conf of a new cluster from the shipped example, by reducing its three nodes to one."""
+"""Builds the initial corosync.conf of a new cluster from the shipped example. Only one of the example's three nodes is kept."""
 
 from collections.abc import Sequence
 
@@ -27,7 +27,7 @@ def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str]
         example = with_node_removed(example, node.nodeid, path)
     rings = {f"ring{link}_addr": address for link, address in enumerate(addresses)}
     document = parse(with_node_edited(example, me.nodeid, {**rings, "name": name, "prio": str(PRIORITY)}, path), path)
-    # With two_node, the only node keeps its quorum while the second node joins. Adding a third node switches two_node off.
+    # With two_node, the first node keeps quorum while the second node joins. Adding a third node switches two_node off.
     for section, key, value in (("totem", "cluster_name", cluster), ("quorum", "two_node", "1")):
         document = set_value(document, document.sections(section)[0], key, value)
     return document.to_bytes()

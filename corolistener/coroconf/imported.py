@@ -18,8 +18,8 @@ WRONG_VOTES = (
     "expected-votes",
     "two-node",
 )
-"""The codes of vote-related problems that `import` fixes by removing the offending line. Most of those lines would let two
-partitions be quorate at once."""
+"""The codes of the vote problems that `import` fixes by removing the offending line. Most such lines would let two partitions
+be quorate at once."""
 
 
 def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document, list[str]]:
@@ -31,7 +31,7 @@ def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document
     changes: list[str] = []
     while (wrong := _wrong_votes(document)) is not None:
         entry = next(each for each in document.entries() if each.line == wrong.line)
-        why = wrong.text.partition("; ")[0]  # the rest of the text is advice for an administrator
+        why = wrong.text.partition("; ")[0]  # omit the advice for administrators after the semicolon
         changes.append(f"remove {entry.path}: {entry.value} ({why})")
         document = remove(document, entry)
     document = _with_names(document, {here: host_name}, changes)
@@ -51,7 +51,7 @@ def _wrong_votes(document: Document) -> Problem | None:
 
 
 def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]) -> Document:
-    """Add names to unnamed nodes. The name is the first ring address if that is a host name; otherwise it comes from `known`.
+    """Add names to unnamed nodes. Use the node's first ring address if it is a host name; otherwise use the name in `known`.
 
     If neither source has a name, the node stays unnamed. Guessing is unsafe, because corosync identifies the local node by
     first looking for the machine's host name in the nodelist.

@@ -130,7 +130,7 @@ def _opening(before: bytes, bare: bytes, after: bytes) -> Line:
 def _entry(before: bytes, bare: bytes, after: bytes) -> Line:
     head, colon, rest = bare.partition(b":")
     name, value = head.rstrip(BLANKS), rest.lstrip(BLANKS)
-    if not value:  # blanks after the colon go into `between`, so that they stay in front of a value that is set later
+    if not value:  # keep the blanks after the colon in `between`, so that a value that is set later follows them
         rest, after = after[: len(after) - len(after.lstrip(BLANKS))], after.lstrip(BLANKS)
     between = head[len(name) :] + colon + rest[: len(rest) - len(value)]
     return Line(Kind.ENTRY, before, name, between, value, after)

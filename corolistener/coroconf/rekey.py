@@ -11,7 +11,7 @@ from corolistener.coroconf.validate_totem import crypto
 
 MISS_COUNT, AT_ONCE = "totem.miss_count_const", "1"
 """MISS_COUNT is the name of a corosync setting: the number of token rotations before a missing message is requested again.
-During a key change, this setting must have the value AT_ONCE."""
+While the encryption key changes, this setting must have the value AT_ONCE."""
 ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, so that the new key or cipher does not split the ring; you may set it back"
 
 
@@ -22,7 +22,7 @@ def changes_crypto(before: Document, after: Document) -> bool:
 
 
 def prepared(before: Document, after: Document) -> Document:
-    """Return `after`, with miss_count_const set to 1 if its key or cipher differs from `before`.
+    """Return the new file `after`. If the key or cipher differs between `before` and `after`, set miss_count_const to 1.
 
     Without this setting, reloading the new file could split the ring.
     """

@@ -1,7 +1,7 @@
 """The settings of corosync.conf that a running corosync does not apply on a reload.
 
 Observed with corosync 3.1.7: for most of these settings, corosync logs "cannot be changed at run-time", and cmap keeps the
-value that is in use. Changes to the votequorum options and to the port are ignored silently.
+value that is in use. corosync silently ignores changes to the votequorum options and to the port.
 """
 
 from collections.abc import Iterable, Mapping
@@ -24,7 +24,7 @@ DEFAULTS = {"totem.transport": "knet", f"{LINK}.knet_transport": "udp", f"{LINK}
 
 
 def changed(before: Document, after: Document) -> list[str]:
-    """Return the settings that differ and that take effect only after a restart of corosync."""
+    """Return the changed settings that take effect only after a restart of corosync."""
     plain = [path for path in (*NAMED, *SILENT) if _value(before.get(path), path) != _value(after.get(path), path)]
     sockets = OF_UDP if after.get("totem.transport") == "udp" else OF_KNET
     return [*plain, *(path for path in sockets if _of_links(before, path) != _of_links(after, path))]

@@ -1,4 +1,4 @@
-"""Functions for the cluster-wide changes of corosync.conf. They take and return bytes, with the same result on every node.
+"""Functions for the cluster-wide changes of corosync.conf. They take and return bytes, and are deterministic.
 
 Each function changes only the necessary bytes. Only `with_version` sets the version. The functions raise ConfigError if the
 file is invalid, if a node is missing (or already exists), or if a value cannot be written. Adding or editing a node also raises
@@ -145,7 +145,7 @@ def _check_spec(document: Document, facts: Facts, node: NodeSpec) -> None:
 
 
 def _checked(before: Document, after: Document) -> Document:
-    """Return `after`. Raises ConfigError if it has an error that `before` does not have."""
+    """Return `after`. Raises ConfigError if the file `after` has an error that the file `before` does not have."""
     for problem in new_errors(before, after):
         raise after.refuse(problem.line, problem.text)
     return after

@@ -1,7 +1,8 @@
 """corosync.conf as a lossless tree: sections and entries, with all lines of the file, including comments.
 
-`parse` accepts the same structure and names as the parser of corosync 3.1.7. For any other text it raises an error with file,
-line and text. `accept` checks single values, and `validate` the whole file. A Document never changes; `edit` creates new ones.
+`parse` accepts the same structure and names as the parser of corosync 3.1.7. Otherwise `parse` raises an error that shows the
+file name, the line number and the line. The module `accept` checks single values, and `validate` checks the whole file. A
+Document is immutable; the module `edit` creates changed copies.
 
 Names are paths as in cmap: `totem.config_version`, `nodelist.node`. A section written as `totem.interface { }` is the same as
 `interface { }` inside `totem { }`. If a key is set twice, the later value applies.
@@ -23,7 +24,7 @@ KEY_CHARACTERS = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXY
 
 
 def decoded(raw: bytes) -> str:
-    """Bytes of the file as text. Bytes that are not UTF-8 become surrogates, which `encoded` converts back."""
+    """Decode bytes of the file. Invalid UTF-8 bytes become surrogates, which the function `encoded` converts back."""
     return raw.decode("utf-8", "surrogateescape")
 
 
@@ -64,7 +65,7 @@ class Section(NamedTuple):
         return tuple(item for item in self.items if isinstance(item, Section))
 
     def entry(self, key: str) -> Entry | None:
-        """The section's last entry of this key, which is the effective one."""
+        """Return the section's last entry with this key. Only the last entry takes effect."""
         return next((entry for entry in reversed(self.entries) if entry.key == key), None)
 
     def get(self, key: str) -> str | None:
@@ -136,7 +137,7 @@ class Document(NamedTuple):
 
 
 def integer(document: Document, entry: Entry, least: int, most: int) -> int:
-    """Return the entry's value as an integer. Raises ConfigError with line and range unless it is a decimal in that range."""
+    """Return the entry's value as an integer. Raises ConfigError if the value is not a decimal number in the allowed range."""
     value = entry.value
     if value.isascii() and value.isdigit() and len(value) <= 20 and least <= int(value) <= most:
         return int(value)
@@ -144,7 +145,7 @@ def integer(document: Document, entry: Entry, least: int, most: int) -> int:
 
 
 def decoded_for_message(raw: bytes) -> str:
-    """A line for use in a message: at most 200 characters, with bytes that are not UTF-8 replaced."""
+    """Return a line for an error message: cut to 200 characters, and with invalid UTF-8 bytes replaced."""
     return raw.decode("utf-8", "replace").rstrip("\r\n")[:200]
 
 

@@ -39,9 +39,9 @@ def problems(document: Document) -> list[Problem]:
 
 
 def new_errors(old: Document, new: Document) -> list[Problem]:
-    """Return the errors in `new` whose code occurs more often in `new` than in `old`.
+    """Return the errors in `new` that are of a kind (code) that is more frequent in `new` than in `old`.
 
-    Callers use this to reject a change that adds errors, while tolerating errors that the file already had.
+    Callers use this function to reject a change that adds errors, but to tolerate errors that the file already had.
     """
     before = Counter(problem.code for problem in problems(old) if problem.severity is Severity.ERROR)
     now = [problem for problem in problems(new) if problem.severity is Severity.ERROR]
@@ -50,7 +50,7 @@ def new_errors(old: Document, new: Document) -> list[Problem]:
 
 
 def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
-    """Report the error if `read_facts` fails on the file, unless `found` already has an error for the same line."""
+    """If `read_facts` fails on the file, report its error. Skip the error if `found` already has one for the same line."""
     try:
         read_facts(document)
     except ConfigError as refused:

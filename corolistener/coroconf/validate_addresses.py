@@ -61,7 +61,10 @@ def _address(entry: Entry) -> Iterator[Problem]:
 
 
 def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
-    """Report loopback ring addresses. They are an error unless there is only one node, as in a distribution's default file."""
+    """Report loopback ring addresses. They are an error only if the nodelist has more than one node.
+
+    A distribution's default file has a single node with a loopback address.
+    """
     found = [entry for entry in ring_addresses(nodes) if is_loopback(entry.value)]
     if found:
         names = ", ".join(dict.fromkeys(entry.value for entry in found))

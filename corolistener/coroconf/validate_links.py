@@ -1,7 +1,7 @@
 """Finds problems in the interface sections of totem, which configure the links.
 
-corosync merges all sections with the same linknumber (default 0), key by key; the later value applies. A link exists if it has
-a key in such a section, or a ringN_addr in the nodelist. With udp, only link 0 and links with a bindnetaddr are used.
+corosync merges all sections with the same linknumber (default 0). If a key is set twice, the later value applies. A link exists
+if it has a key in such a section, or a ringN_addr in the nodelist. With udp, only link 0 and links with a bindnetaddr are used.
 """
 
 from collections.abc import Iterator, Mapping
@@ -81,9 +81,9 @@ def _ignored(document: Document, section: Section, transport: str) -> Iterator[P
 
 
 def _sends_none(document: Document, transport: str) -> str:
-    """Return a message that explains that this transport does not use multicast.
+    """Return a message explaining that this transport does not use multicast.
 
-    A file without totem.transport gets its own message, because it may come from corosync 2, where the default was udp.
+    A file without totem.transport gets its own message, because the file may come from corosync 2, where the default was udp.
     """
     if document.get("totem.transport") is None:
         return "without totem.transport corosync 3 uses knet, which sends no multicast: for multicast, write transport: udp"
@@ -118,7 +118,7 @@ def _group_address(document: Document, group: Entry) -> Iterator[Problem]:
 
 
 def _other(link: Link, key: str, than: int) -> bool:
-    """Whether the link's key is set to a number other than `than`."""
+    """Return whether `key` is set for this link, and its value is a number different from `than`."""
     entry = link.get(key)
     return entry is not None and entry.value.isascii() and entry.value.isdigit() and int(entry.value) != than
 
@@ -141,7 +141,7 @@ def _multicast(document: Document, link: Link) -> Iterator[Problem]:
 
 
 def _address(value: str) -> bool | None:
-    """Return whether `value` is a multicast address; None if it is not an IP address, or has a machine-specific `%zone`."""
+    """Return whether `value` is a multicast address. Return None if `value` is not an IP address or has a `%zone` suffix."""
     try:
         return None if "%" in value else ip_address(value).is_multicast
     except ValueError:

@@ -80,7 +80,7 @@ def _crypto(document: Document, transport: str) -> Iterator[Problem]:
 
 
 def _secauth(document: Document) -> Iterator[Problem]:
-    """Report the effect of the old key secauth. corosync silently treats every value except "on" as "off"."""
+    """Report the effect of the legacy setting secauth. corosync silently treats every value except "on" as "off"."""
     entry = document.entry("totem.secauth")
     if entry is None:
         return

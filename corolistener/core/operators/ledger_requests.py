@@ -1,7 +1,7 @@
 """Operator requests that change the ledger as a whole: `fence --confirm`, `panic`, `recover`, `recover --ledger`.
 
-These requests are accepted even if there is no master: every member stores a request until it can be executed. The operator
-gets the answer when the ledger change is committed.
+These requests are accepted even if there is no master: every member keeps the request until the request can be executed. The
+operator gets the answer when the ledger change is committed.
 """
 
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ from corolistener.ids import Instant, NodeId
 
 WAIT_MS = 10_000
 """How long to wait for the commit before a request is answered with `pending`. The request stays valid after that answer,
-because the commit may only be delayed by a missing quorum."""
+because the commit can still happen when quorum returns."""
 
 
 def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:

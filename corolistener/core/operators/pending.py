@@ -14,7 +14,7 @@ LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked
 class Uncommitted:
     """An operator request whose ledger change is not committed yet.
 
-    `delay_ms` applies to `fence --confirm`: the time from the request until the confirmation counts as a proof.
+    `delay_ms`, for `fence --confirm`, is how long after the request the node counts as proven to run nothing.
     """
 
     event: LedgerRequest

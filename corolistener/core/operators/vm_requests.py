@@ -42,7 +42,7 @@ class Refusal(Exception):
 
 
 def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
-    """Send an operator request from this node to all members. Refuse it without a quorum or a master."""
+    """Send an operator request from this node to all members. Refuse the request if there is no quorum or no master."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
@@ -88,8 +88,8 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
 def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
     """Return whether the start request is for a VM that its user has suspended.
 
-    The VM's node handles such a request by resuming the VM. All members get the same result, because they use that node's
-    report.
+    The VM's node handles such a request by resuming the VM. All members get the same result, because they all use the report of
+    the VM's node.
     """
     row = s.replica.ledger.placements.get(request.name)
     if row is None or not row.on or row.frozen or request.node not in (NodeId(0), row.node):
@@ -149,7 +149,7 @@ def next_rows(s: OperatorsScope) -> Rows:
 
 
 def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tuple[Rows, NodeId]:
-    """Return the ledger change that executes a request, and the affected node. Raises Refusal if the request is rejected."""
+    """Return the ledger change for a request, and the affected node. Raises Refusal if the request is rejected."""
     request = message.body
     if isinstance(request, MaintenanceRequest):
         return _maintained(s, request, message.by), request.node
@@ -169,7 +169,7 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
             return _forgotten(s, row, message.by), row.node
         case PolicyRequest():
             raise Refusal("node-lost", f"{request.name} is on node {row.node}, which is not here")
-    s.planning.retry_now(request.name)  # only after the checks: a refused request must not end the VM's back-off
+    s.planning.retry_now(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
     return Rows(placed=(row,)), row.to or row.node
 
 
@@ -213,13 +213,13 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
-    """Return the ledger row that starts a lost node's VM on `node`, even a frozen or shut down VM. May raise Refusal."""
+    """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
     name, lost = anew.vm.name, presence.called(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
             mend = commands.about_vm("start --on NODE", name)
             raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
-        return anew  # the VM is relocated once its lost node is proven to run nothing
+        return anew  # the master relocates the VM after a proof that the lost node runs nothing
     if s.replica.ledger.proven(anew.node) is None:
         why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
         raise Refusal("no-proof", why)
@@ -285,7 +285,7 @@ def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if request.leaving and peer is None:
-        return EMPTY  # the node has left. Its daemon may only be restarting, and maintenance that starts now would never end
+        return EMPTY  # the node has left. If its daemon is only restarting, maintenance that started now would never end
     if not request.on:
         if node not in s.replica.ledger.maintenance:
             raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")
@@ -314,7 +314,7 @@ def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
 
 
 def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
-    """Discard queued requests: without corosync, this node is not master."""
+    """Discard queued requests, because this node cannot be master without corosync."""
     s.requests.queue.clear()
 
 
@@ -329,5 +329,5 @@ def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
-    """Discard queued requests, because the master has changed. They time out, and their senders must repeat them."""
+    """Discard queued requests, because the master has changed. The requests time out and must be sent again."""
     s.requests.queue.clear()

@@ -2,8 +2,8 @@
 
 Memory is never overcommitted: if a VM does not get the memory it was promised, other VMs on the node fail too. CPUs are
 overcommitted, because VMs rarely need all of their CPUs at once, and after a failure a slow VM is better than a stopped one.
-The limit is 16 times the node's CPUs by default, which was the default of OpenStack's scheduler for years. Ordinary hosting
-stays below this limit, but the limit prevents a node with few CPUs and a lot of memory from getting all VMs."""
+The default limit is 16 times the node's CPUs. OpenStack's scheduler used the same default for years. Ordinary hosting stays
+below this limit. The limit only prevents a node with few CPUs and much memory from getting all VMs."""
 
 from bisect import bisect_right, insort
 from collections import Counter
@@ -54,7 +54,7 @@ class Account:
         self._refused: dict[Hashable, tuple[Refusal, ...]] = {}
 
     def hold(self, there: Sequence[tuple[Vm, NodeId]]) -> None:
-        """Account for VMs that are already on nodes. Must be called before the first call of `place`."""
+        """Record the capacity and groups of VMs that are already on nodes. Must be called before the first call of `place`."""
         for vm, node in there:
             if (room := self._rooms.get(node)) is not None:
                 room.take(vm.memory_kib, vm.cpus, 1)
@@ -101,7 +101,7 @@ class Account:
         return None, self._refused[shape]
 
     def obstacles(self, unit: Unit) -> list[tuple[Room, tuple[Obstacle, str] | None]]:
-        """Return all nodes, sorted by id, each with the first (obstacle, subject) that excludes the unit, or with None."""
+        """Return all nodes, sorted by id, each with the first reason why the unit does not fit there, or with None."""
         checks = self._checks(unit)
         return [(self._rooms[node], _obstacle(checks, unit.memory_kib, self._rooms[node])) for node in sorted(self._rooms)]
 
@@ -134,6 +134,6 @@ def _room(capacity: Capacity) -> Room:
 
 
 def _refusals(met: Mapping[tuple[Obstacle, str], int]) -> tuple[Refusal, ...]:
-    """Return the refusals, sorted by the number of nodes, highest first."""
+    """Return the reasons why nodes were rejected. The reason that applies to the most nodes comes first."""
     found = (Refusal(obstacle, nodes, subject) for (obstacle, subject), nodes in met.items())
     return tuple(sorted(found, key=lambda each: (-each.nodes, each.obstacle.value, each.subject)))

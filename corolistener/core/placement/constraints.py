@@ -1,7 +1,7 @@
 """The constraints that exclude nodes for VMs. Each is a class; CONSTRAINTS is the list that a plan uses.
 
-A new constraint needs a class here, an `Obstacle` with its text (core/placement/obstacles), and a place where an operator sets
-it: a key of the settings, or of a VM's policy. A VM's new data is stored in `Vm.later` (docs/decisions/0018).
+To add a constraint, add a class here and an `Obstacle` with its text (core/placement/obstacles). Also add a key to the settings
+or to the VM policy, so that operators can set the constraint. Store new per-VM data in `Vm.later` (docs/decisions/0018).
 """
 
 from abc import ABC, abstractmethod
@@ -58,12 +58,12 @@ class Constraint(ABC, Generic[W]):
 
     @abstractmethod
     def excludes(self, wants: W, room: Room) -> str | None:
-        """Return None if the node fits. Otherwise return the name of the storage, need, VM or group that excludes the node, or
-        '' if there is nothing to name."""
+        """Return None if the node fits. Otherwise return the name of the storage, requirement, VM or group that excludes the
+        node, or '' if there is nothing to name."""
 
 
 class Contradiction(Constraint[str]):
-    """Two VMs share both an affinity group and an anti-affinity group, so no node is suitable."""
+    """Excludes every node if two VMs must be both together (affinity group) and apart (anti-affinity group)."""
 
     obstacle = Obstacle.CONTRADICTION
 
@@ -76,7 +76,7 @@ class Contradiction(Constraint[str]):
 
 
 class Allowed(Constraint[tuple[frozenset[NodeId], ...]]):
-    """A VM's policy lists the nodes where it may run."""
+    """The node must be one of the nodes that the VM's policy allows."""
 
     obstacle = Obstacle.FORBIDDEN
 
@@ -116,7 +116,7 @@ class Storage(Constraint[frozenset[str]]):
 
 
 class Needs(Constraint[frozenset[str]]):
-    """The node must meet the needs of the VMs' definitions: bridges, files, a machine type (core/model/needs)."""
+    """The node must provide what the VMs' definitions require: bridges, files, a machine type (core/model/needs)."""
 
     obstacle = Obstacle.NEED
 
@@ -185,7 +185,7 @@ class Limit(Constraint[int]):
 
 
 class Cpus(Constraint[int]):
-    """CPUs are overcommitted up to a limit."""
+    """The virtual CPUs of the node's VMs must stay within the overcommit limit."""
 
     obstacle = Obstacle.CPUS
 
@@ -207,4 +207,5 @@ CONSTRAINTS: tuple[type[Constraint[Any]], ...] = (
     Limit,
     Cpus,
 )
-"""All constraints, in the order of `Obstacle`. Memory is checked last, in core/placement/account, which sorts nodes by it."""
+"""All constraints, in the order of `Obstacle`. Memory is checked last, by core/placement/account, which sorts the nodes by free
+memory."""

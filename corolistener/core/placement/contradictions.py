@@ -1,6 +1,6 @@
 """Finds contradictory VM policies, which would prevent VMs from running even with unlimited capacity.
 
-`plan` would show the contradiction only after a node was lost. So an operator's change of a policy is checked at once."""
+Each policy change is checked at once, because the planner would find the contradiction only after a node was lost."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -60,7 +60,7 @@ def _contradiction(vms: Mapping[VmName, Vm], vm: Vm, nodes: Collection[NodeId], 
 
 
 def _too_few_nodes(own: list[Vm], parts: list[list[Vm]], nodes: Collection[NodeId], names: Mapping[NodeId, str]) -> str:
-    """Return why an `apart` group of the VMs in `own` cannot be spread over the allowed nodes; '' if all groups can."""
+    """Return why the allowed nodes are too few for an anti-affinity group of the VMs in `own`; '' if they are enough."""
     for group in sorted({group for each in own for group in each.apart}):
         members = [part for part in parts if any(group in each.apart for each in part)]
         choices = [_allowed(part, nodes) for part in members]

@@ -40,8 +40,9 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
 
 
 def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
-    """Return the name conflicts on a member, as unmet needs (`needs.free_name`). A VM of the ledger has a conflict if a
-    different VM with the same name runs or is defined on the member."""
+    """Return the VM names that are already in use on a member, each as the unmet requirement `needs.free_name`.
+
+    A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
     rows = s.replica.ledger.placements
     running = (each.vm for each in said.instances)
     taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
@@ -60,7 +61,7 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
 def _leaves(s: LedgerScope, node: NodeId) -> bool:
     """Return whether `node` is drained or lost.
 
-    The VMs on such a node do not bind their `together` groups to the node, so the groups can be placed elsewhere."""
+    The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
 
@@ -96,7 +97,7 @@ def immovable(s: LedgerScope, row: Placed) -> str:
 
 
 def leaving(s: LedgerScope, row: Placed) -> Vm:
-    """Return the VM with its needs for a live migration, which differ from its needs for a start.
+    """Return the VM with the requirements of a live migration, which differ from those of a start.
 
     A VM that is not running is returned unchanged, because it is started on the destination instead of migrated.
     """
@@ -110,7 +111,7 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
 
 
 def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
-    """Return why the VM cannot be placed on `node`, or ''. If the VM is already `there`, the node's maintenance is ignored."""
+    """Return why the VM cannot be placed on `node`, or ''. If `there` is True, a node in maintenance is accepted too."""
     able = [each for each in takers(s, maintained=there) if each.node == node]
     if not able:
         return f"node {node} takes no VMs now"

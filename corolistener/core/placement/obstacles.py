@@ -34,7 +34,7 @@ WORDS = {
     "not-enough-cpus": "not enough cpus",
     "not-enough-memory": "not enough memory",
 }
-"""The message for each `Obstacle`. The name of the storage, need, VM or group involved, if any, is appended to it."""
+"""The message for each `Obstacle`. The name of the storage, requirement, VM or group involved, if any, is appended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class Refusal:
     """One reason why nodes were rejected for a VM.
 
     - `nodes`: how many nodes the obstacle excludes. 0 means that the obstacle is in the VM itself and excludes every node.
-    - `subject`: the storage, need, VM or group that the obstacle refers to, or ''.
+    - `subject`: the storage, requirement, VM or group that the obstacle refers to, or ''.
     """
 
     obstacle: Obstacle
@@ -54,7 +54,7 @@ def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
     """Return a text that explains why no node can take a VM.
 
     Each refusal is a tuple of obstacle code, subject and number of nodes. An unknown code from a newer daemon is shown
-    unchanged. A number of 0 is omitted.
+    unchanged. The number of nodes is omitted if it is 0.
     """
     found = []
     for code, subject, nodes in refusals:

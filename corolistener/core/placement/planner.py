@@ -1,10 +1,10 @@
 """Pure functions that choose new nodes for the VMs of lost nodes, and decide which VMs start now.
 
 VMs with higher priority come first, then larger ones. Each VM gets the suitable node with the most free memory, as in the
-vendor's manager. Ties are decided by name and node id. VMs that must be together are one unit, with the highest priority and
-the total size of its VMs. The unit is placed as a whole or not at all. If VMs of the group already run, the unit must go to
-their node. A VM that fits on no node is listed in `Plan.owed` with the reasons, and is planned again with all other lost VMs
-when capacity changes. Running VMs are never moved to make room.
+vendor's manager. Ties are decided by name and node id. VMs that must be together form one unit. The unit has the highest
+priority and the total size of these VMs. The unit is placed as a whole or not at all. If VMs of the group already run, the unit
+must go to their node. A VM that fits on no node is listed in `Plan.owed` with the reasons, and is planned again with all other
+lost VMs when capacity changes. Running VMs are never moved to make room.
 
 `plan` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain is planned
 like the loss of one node. To show that the cluster survives N failures, make a plan for every set of N nodes."""
@@ -68,7 +68,7 @@ class Unplaced:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The result of planning. Each lost VM appears once, in `placements` or in `owed`, in the order of the decisions."""
+    """The result of planning. Each VM to place is either in `placements` or in `owed` (it fits on no node)."""
 
     placements: tuple[Placement, ...]
     owed: tuple[Unplaced, ...]
@@ -115,8 +115,8 @@ def due(placed: Iterable[Placement], starting: Iterable[Placement], parallel_sta
     A VM waits while a VM with a lower start order is waiting or starting on any node. At most `parallel_starts` (1 or more) VMs
     start on a node at once: higher priority first, then larger VMs.
 
-    `placed` lists the VMs that do not run yet, and can overlap with `starting`. The caller must omit VMs that have no node or
-    whose start failed, until they are placed again. Otherwise a VM that cannot start would delay other VMs.
+    `placed` lists the VMs that do not run yet, and can overlap with `starting`. The caller must omit a VM that has no node or
+    failed to start, until that VM is placed again. Otherwise a VM that cannot start would delay other VMs.
     """
     starting = tuple(starting)
     begun = {each.vm.name for each in starting}

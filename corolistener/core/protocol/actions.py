@@ -1,6 +1,6 @@
 """Actions: the core's commands to the effects. They are the only way in which the core affects the world.
 
-The contract of the engine, on which every effect may rely:
+The engine guarantees the following to every effect:
 
 - Actions of one lane run in order; actions of different lanes run in any order. If A must precede B in another lane, the core
   waits for Finished(A) before it returns B.
@@ -36,7 +36,7 @@ class Lock(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Until:
-    """The action may start only in this ring and only before `not_after`."""
+    """A permit for an action: the action may start only in this ring, and only before `not_after`."""
 
     ring: RingId
     not_after: Instant
@@ -79,7 +79,7 @@ class DropAddress:
 
 @dataclass(frozen=True, slots=True)
 class TakeLock:
-    """Create a lock file with O_EXCL. An existing file is kept if it is ours, and renamed otherwise. Lane `lock`."""
+    """Create a lock file with O_EXCL. Keep an existing file if it is ours; rename any other file. Lane `lock`."""
 
     ticket: Ticket
     lock: Lock
@@ -101,7 +101,7 @@ class TakeDatabase:
     """Make this node's PostgreSQL server the primary, and run the `moved` hook, if they are configured. Lane `service`.
 
     `former`: the node that last ran the service; None if that was this node, or if it is unknown. `replicas`: the addresses of
-    other members with a replica, which may have received more data. `stale`: this node has `replication: off`.
+    the other members that have a database replica, possibly with newer data. `stale`: this node has `replication: off`.
     """
 
     ticket: Ticket
@@ -131,7 +131,7 @@ class StopService:
 
 @dataclass(frozen=True, slots=True)
 class KillService:
-    """Kill every process of the manager and its database, even while it is starting or stopping. Done when no process is left.
+    """Kill every process of the manager and its database, even during a start or stop. Done when no process is left.
     Lane `service`: this action cancels every other action of the lane."""
 
     ticket: Ticket
@@ -142,8 +142,8 @@ class KillService:
 class PrepareConfig:
     """Compute the text of a changed corosync.conf from the file whose id is `base`. Nothing is written.
 
-    Ends with the new text, or FAILED with a reason for the administrator. `version`: the new config_version. `members`: nodes
-    that must be in the new nodelist. Lane `config`.
+    The outcome is the new text, or FAILED with a reason for the administrator. `version`: the new config_version. `members`:
+    nodes that must be in the new nodelist. Lane `config`.
     """
 
     ticket: Ticket
@@ -191,7 +191,7 @@ class ReloadConfig:
 class Record:
     """Write a change of the ledger to disk, or the `whole` ledger, so that it survives a loss of power. Lane `store`.
 
-    `heard`: the newest version that each other node has announced to be on its disk (core/ledger/witnesses).
+    `heard`: for each other node, the newest ledger version that the node has reported as stored (core/ledger/witnesses).
     """
 
     ticket: Ticket
@@ -203,7 +203,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class StartVm:
-    """Create an instance of a VM, suspended and labelled with its generation, unless an instance exists. Lane `vm:NAME`."""
+    """Create a suspended instance of a VM and label it with its generation. Keep an existing instance. Lane `vm:NAME`."""
 
     ticket: Ticket
     vm: Vm
@@ -256,7 +256,7 @@ class MarkVm:
 
 @dataclass(frozen=True, slots=True)
 class MigrateVm:
-    """Live-migrate a running instance to the hypervisor at `address`. Both nodes then report its location. Lane `vm:NAME`."""
+    """Live-migrate a running instance to the hypervisor at `address`. Both nodes then report the result. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -333,7 +333,7 @@ class KillNode:
 
 @dataclass(frozen=True, slots=True)
 class FeedWatchdog:
-    """Feed the watchdog. If all instances are confirmed suspended, no lease is needed and `until` is None. Lane `watchdog`."""
+    """Feed the watchdog. `until` is None if all VMs are confirmed suspended: then no lease is needed. Lane `watchdog`."""
 
     ticket: Ticket
     until: Until | None
@@ -358,7 +358,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """The daemon may exit: it has released everything, and its `Farewell` was delivered or cannot be delivered."""
+    """The daemon may exit: it has released everything, and its `Farewell` message was delivered or is undeliverable."""
 
 
 TicketedAction = (

@@ -37,8 +37,8 @@ class RingChanged:
 class GroupChanged:
     """CPG's configuration change: the nodes whose daemon is in the group (sorted), and what changed.
 
-    `processes`: all processes in the group, as (node, pid), if available. In that case `members` lists the nodes of all
-    processes, and core/membership/processes determines which processes are daemons.
+    `processes`: all processes in the group, as (node, pid), if available. If `processes` is available, `members` lists the
+    nodes of all these processes, and core/membership/processes determines which processes are daemons.
     """
 
     members: tuple[NodeId, ...]
@@ -142,13 +142,13 @@ class Finished:
 
 @dataclass(frozen=True, slots=True)
 class HoldingsFound:
-    """The master resources that an earlier daemon process of this boot left in place. Sent once, before all other events."""
+    """The master's duties that an earlier daemon process left in place during this boot. Sent once, before all other events."""
 
     address: bool = False
     locks: tuple[Lock, ...] = ()
     service: bool = False
     started: bool = False
-    """True if a daemon started the service and has not finished stopping it. In contrast, `service` is the hook's report."""
+    """True if a daemon started the service and has not finished stopping it. `service` is the state that the hook reports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +167,7 @@ class CorosyncConfigVersion:
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """The problems that prevent this node from taking the duties of a master, if any. Sent at start and every few seconds."""
+    """Reports any problems that prevent this node from acting as master. Sent at startup and then every few seconds."""
 
     problems: tuple[str, ...] = ()
 
@@ -221,7 +221,7 @@ class ChangeAsked:
 class LedgerRecalled:
     """The ledger was read from this node's disk. Sent once, before the first ring, even if the disk has no ledger.
 
-    - `heard`: the newest stored version that each other node had announced.
+    - `heard`: for each other node, the newest ledger version that the node had reported as stored.
     - `doubt`: why the file is not what this node last wrote (it was restored, or copied from another machine), or ''.
     """
 
@@ -237,7 +237,7 @@ class ObservedInstance:
 
     - `generation`: the generation in the instance's label; 0 if there is no label.
     - `unmanaged`: why settings or metadata forbid adopting the instance, or ''. Affects only adoption (safety.md, rule 1).
-    - `let_go`: True if the user has excluded the instance in its own metadata.
+    - `let_go`: True if the user has marked the instance as unmanaged in the VM's metadata.
     - `pause`: the cause of the pause. `Pause.USER` and `Pause.NODE` come from the label (`MarkVm`), which may be stale.
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
@@ -270,8 +270,8 @@ class Listed:
 class InstanceChanged:
     """An instance has changed, or is gone if `instance` is None.
 
-    `by_user` is True if a user shut down or removed the instance. It is None if the hypervisor has not reported the cause yet;
-    a second event may report the cause later.
+    `by_user` is True if a user shut down or removed the instance. `by_user` is None if the hypervisor has not reported the
+    cause yet; a second event may report the cause later.
     """
 
     name: VmName
@@ -291,7 +291,7 @@ class Defined:
 @dataclass(frozen=True, slots=True)
 class DefinitionSeen:
     """A definition in the hypervisor is new, changed or removed. `uuid`: the VM's UUID, '' if the definition was removed.
-    `saved`: the generation of the VM's memory that is saved here, 0 if there is none."""
+    `saved`: the generation of the VM's saved memory image on this node; 0 if there is no image."""
 
     name: VmName
     uuid: str
@@ -300,7 +300,7 @@ class DefinitionSeen:
 
 @dataclass(frozen=True, slots=True)
 class DefinitionsListed:
-    """The content of this node's definition store, by VM and SHA-256. Sent once, with `LedgerRecalled`."""
+    """The VM definitions on this node's disk, by VM name and SHA-256. Sent once, together with `LedgerRecalled`."""
 
     definitions: tuple[tuple[VmName, str], ...] = ()
 
@@ -312,14 +312,14 @@ class HypervisorLost:
 
 @dataclass(frozen=True, slots=True)
 class WatchdogArmed:
-    """The watchdog of this node is armed, with this timeout as read back from the device. 0: there is no watchdog."""
+    """This node's watchdog is armed. `timeout_ms` was read back from the device; it is 0 if there is no watchdog."""
 
     timeout_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class ConfirmAsked:
-    """An operator, `by`, confirms at this node that a lost node runs nothing."""
+    """The operator `by` confirms that a lost node runs nothing. The operator gave the command on this node."""
 
     request: int
     node: NodeId
@@ -337,7 +337,7 @@ class RequestMade:
 
 @dataclass(frozen=True, slots=True)
 class AlarmAsked:
-    """An operator asks this node to start a panic, or to end it if `calm`. `at`: the wall-clock time, for information only."""
+    """An operator asks this node to start a panic, or to end it if `calm` is True. `at`: wall-clock time, for display only."""
 
     request: int
     calm: bool
@@ -347,7 +347,7 @@ class AlarmAsked:
 
 @dataclass(frozen=True, slots=True)
 class LedgerAsked:
-    """An operator, `by`, orders this node to open the ledger with the replicas of the present members."""
+    """The operator `by` asks this node to open the ledger from the copies of the present members (`recover --ledger`)."""
 
     request: int
     by: str

@@ -68,7 +68,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
 
 
 def lane_of(action: TicketedAction) -> str:
-    """Return the lane of an action: its kind, or a lane of its own for each VM and each fenced node."""
+    """Return the lane of an action. Each VM and each fenced node has its own lane; other actions have one lane per kind."""
     match action:
         case StartVm():
             return f"vm:{action.vm.name}"

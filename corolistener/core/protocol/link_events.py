@@ -7,7 +7,7 @@ from corolistener.ids import NodeId
 
 @dataclass(frozen=True, slots=True)
 class Linked:
-    """The nodes (sorted) that are in their startup grace period and have a connected knet link, so their corosync runs."""
+    """The nodes (sorted) that are in their startup grace period and whose corosync runs, as a connected knet link shows."""
 
     nodes: tuple[NodeId, ...]
 
@@ -16,8 +16,8 @@ class Linked:
 class LinksSurveyed:
     """The result of a link survey: for each node that answered, the nodes that it reports as reachable (sorted).
 
-    A node is reachable if a knet link to it is connected. While corosync does not run on this node, this node counts the nodes
-    that answer the survey as reachable.
+    A node is reachable if a knet link to it is connected. If the local corosync is stopped, every node that answers the survey
+    counts as reachable from here.
     """
 
     links: tuple[tuple[NodeId, tuple[NodeId, ...]], ...]

@@ -24,7 +24,7 @@ TEXT_MOST = 512 * 1024
 class Hello:
     """A snapshot of the sender's state. Every member sends a Hello whenever a daemon may have joined.
 
-    A Hello is valid for one round: `ring` and `members` (the group, sorted) must equal those of the receiver.
+    A Hello is valid for one view formation: `ring` and `members` (the group, sorted) must equal those of the receiver.
 
     - `epoch`: the last primary view that the sender was in.
     - `lease_expired`: True if the sender has lost its lease since that view.
@@ -39,7 +39,7 @@ class Hello:
       ended.
     - `pending`: the nodes whose daemon is restarting.
     - `master`, `view`: the master that the sender follows, and the nodes of the sender's current view.
-    - `first`: the first master since the cluster started; 0 if another node has become master since.
+    - `first`: the first master after the cluster started; 0 if the master has changed since then.
     - `starting`: True if the sender has not yet seen a master that could act.
     - `unable`: why the sender cannot take the duties of a master.
     - `protocol`: the highest protocol level that the sender supports (core/model/levels).
@@ -53,11 +53,11 @@ class Hello:
     - `met`: the nodes that any member has seen since the cluster started, as far as the sender knows
       (core/fencing/start_grace).
     - `ledger`: the sender's newest ledger version.
-    - `doubted`: True if the sender's ledger does not count as a witness of committed changes.
+    - `doubted`: True if the sender's ledger cannot be trusted to show which changes were committed.
     - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
     - `owner`: the cluster that owns the sender's ledger (core/membership/doubts).
     - `owned`: True if the ledger has had a change. Every majority then includes a node that has stored the owner.
-    - `later`: data that a later version adds to the sender's row in `Ledger.known`.
+    - `later`: data that a future release adds to the sender's row in `Ledger.known`.
     """
 
     ring: RingId
@@ -124,15 +124,16 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class Released:
-    """The sender has released the cloud IP, the locks and the service. Valid only in the view with the epoch `line`."""
+    """The sender has released the cloud IP, the locks and the service. Valid only in the view whose epoch is `line`."""
 
     line: Epoch
 
 
 @dataclass(frozen=True, slots=True)
 class DutiesReleased:
-    """The daemon on the sending node has stopped permanently, and the node's cloud IP, locks and service are released. Its VMs
-    may still run. A small program sends this message, not a daemon. `pid` is that program's process id; 0 in older versions."""
+    """The daemon on the sending node has stopped permanently, and the node's cloud IP, locks and service are released. The
+    node's VMs may still run. The sender is a small program, not a daemon. `pid` is that program's process id; 0 in older
+    versions."""
 
     pid: int = 0
 
@@ -159,12 +160,12 @@ class Absent:
 
 @dataclass(frozen=True, slots=True)
 class Farewell:
-    """The sender leaves and has released everything, so the other nodes need not wait. It has no running or incoming VMs."""
+    """The sender is leaving and has no duties and no running or incoming VMs. Other nodes can take over without waiting."""
 
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """Opens a new term of the ledger in the view `line`. All members continue from the ledger version `base`.
+    """Opens a new term of the ledger in the view whose epoch is `line`. All members continue from ledger version `base`.
 
     If `whole` is True, `rows` contains the complete ledger at version `base`, for members that do not have that version.
     """
@@ -204,7 +205,7 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class OpenLedger:
-    """An operator orders the members of this ring to open the ledger with their replicas, which may be incomplete."""
+    """An operator orders this ring's members to open the ledger from their own copies, even if those are incomplete."""
 
     ring: RingId
     by: str
@@ -229,7 +230,7 @@ class RequestForwarded:
 
 @dataclass(frozen=True, slots=True)
 class Granted:
-    """Request number `request`, made at `node`, was accepted. `where`: the node that the request affects, or 0."""
+    """The operator request with the number `request`, made at `node`, was accepted. `where`: the affected node, or 0."""
 
     node: NodeId
     request: int
@@ -320,7 +321,7 @@ class Unstored:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The corosync.conf `config` is now in force. `watched`: True if the change is on probation, so it may be rolled back."""
+    """The corosync.conf `config` is now in force. `watched`: True if the change may still be rolled back (probation)."""
 
     config: ConfigId
     base: ConfigId

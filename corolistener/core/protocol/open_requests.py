@@ -21,7 +21,8 @@ def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | N
 class OpenRequests:
     """Requests that were made at this node and have no final answer yet.
 
-    `listing`: the command that shows whether a request took effect. `until`: when each request times out, by its number."""
+    `listing`: the command that shows whether a request took effect. `until`: maps each request number to the time at which the
+    request times out."""
 
     listing: str
     until: dict[int, Instant] = field(default_factory=dict)

@@ -33,10 +33,10 @@ class Out:
     hello: bool = False
     """True if this node must send a new Hello, so that all members learn of a change at the same time."""
     told: dict[str, str] = field(default_factory=dict)
-    """The last log entry with each key (`MembershipScope.tell`)."""
+    """The last log entry for each key, so that `MembershipScope.tell` does not repeat an entry."""
     tickets: int = 0
     owners: dict[Ticket, Owner] = field(default_factory=dict)
-    """The owner of each action in flight."""
+    """For each action in flight, the part of the core that receives the outcome."""
 
     def ticket(self, owner: Owner | None = None) -> Ticket:
         """Return a new ticket. Without an `owner`, a failure of the action is only logged."""

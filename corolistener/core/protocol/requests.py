@@ -44,7 +44,7 @@ class MoveRequest:
 
 @dataclass(frozen=True, slots=True)
 class PolicyRequest:
-    """Change the policy of a VM. The node that has the VM carries this out."""
+    """Change the policy of a VM. The VM's node executes this request."""
 
     name: VmName
     policy: Policy
@@ -63,7 +63,7 @@ class MaintenanceRequest:
 
     - `on`: True to start the maintenance, False to end it.
     - `drain`: True if the node's VMs must be moved to other nodes.
-    - `leaving`: True if the node itself requests the maintenance, which then applies only to its current daemon process.
+    - `leaving`: True if the node requests maintenance because it is leaving. This maintenance ends with a new daemon process.
     """
 
     node: NodeId

@@ -11,8 +11,8 @@ from corolistener.ids import Ticket
 class FollowDatabase:
     """Make this node's PostgreSQL server a standby of the server at the address `primary`.
 
-    This can take long if the data must be copied again, so any other action of lane `service` cancels it. `name` is the name by
-    which this node identifies itself to the primary.
+    This can take long if the data must be copied again, so any other action of lane `service` cancels this action. `name` is
+    the name by which this node identifies itself to the primary.
     """
 
     ticket: Ticket
@@ -23,7 +23,7 @@ class FollowDatabase:
 @dataclass(frozen=True, slots=True)
 class RelocateVms:
     """Run the hook `relocate` for these VMs, whose nodes are proven to be off. `nodes`: the members that may get VMs. The
-    action is not limited by the lease, because the hook can only send requests."""
+    action may outlast the lease, because the hook starts no VM itself: it can only send requests."""
 
     ticket: Ticket
     vms: tuple[Placed, ...]

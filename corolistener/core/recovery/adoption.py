@@ -66,7 +66,7 @@ class Draft:
 
 
 def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
-    """Mark the reports of all members as unread: each member has sent a new one."""
+    """Mark the inventories of all members as unread, because each member sends a new inventory for a new view."""
     s.planning.unread = set(fact.formed.peers)
 
 
@@ -108,8 +108,8 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
 def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
     """Return whether the report shows that the user wants the VM to run.
 
-    That is true if the VM is running. It is also true if the node suspended the VM only because the node had no lease, and no
-    other member has an instance. If another member might have an instance, the report is checked again in each pass.
+    That is true if the VM is running. It is also true if the node suspended the VM for lack of a lease, provided that no other
+    member has an instance. If another member might have an instance, the report is checked again in each pass.
     """
     if report.pause != Pause.NODE.value or report.state is not VmState.SUSPENDED or report.generation:
         return report.state is VmState.RUNNING
@@ -120,7 +120,7 @@ def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
 
 
 def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:
-    """Add a running VM to the ledger on its current node, and freeze it if it runs on several nodes.
+    """Add a running VM to the ledger on its current node, and mark the VM as frozen if it runs on several nodes.
 
     If a different VM in the ledger has the same name, freeze that VM instead.
     """
@@ -180,7 +180,7 @@ def _freezes(draft: Draft, row: Placed, changed: Placed) -> None:
 
 
 def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
-    """Mark the VMs that users have shut down as off, and remove the VMs that users have undefined from the ledger."""
+    """Update the ledger after user actions: mark shut-down VMs as off, and remove undefined VMs."""
     s = draft.s
     for name in peer.inventory.ended:
         row = draft.named(name)
@@ -208,7 +208,7 @@ def _thaw(draft: Draft) -> None:
 
 
 def _thaw_if_single(draft: Draft, row: Placed) -> None:
-    """Unfreeze a VM that has at most one instance. If a user started that instance on the wrong node, `_follow` decides."""
+    """Unfreeze a VM that has at most one instance. If a user started it on the wrong node, `_follow` may move the placement."""
     s = draft.s
     found = [(node, s.group.peers[node].inventory.instance_of(row.vm)) for node in s.group.present]
     instances = [(node, report) for node, report in found if report is not None]
@@ -219,7 +219,7 @@ def _thaw_if_single(draft: Draft, row: Placed) -> None:
 
 
 def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
-    """Move the VM's placement to the node where a user started the VM, and raise its generation. Otherwise it runs nowhere.
+    """Place the VM on the node where a user started it, with a new generation. Without this change, the VM would run nowhere.
 
     The VM must fit on that node, and must have no instance elsewhere. If the VM is moving, an instance can still arrive on a
     node that has reported no instance. So the master first asks for new reports, as it does at the end of any move.
@@ -241,7 +241,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
-    vm = needs.migrating(row.vm)  # the user chose this node and accepts its local data, so ignore the need for such data
+    vm = needs.migrating(row.vm)  # ignore local-data requirements, because the user chose this node
     return row.on and free and not inputs.fits(s, vm, node, there=True)
 
 

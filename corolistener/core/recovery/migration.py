@@ -1,8 +1,8 @@
-"""Moves VMs away from nodes that are present: by request, to drain a node, or because the node cannot keep a VM running.
+"""Moves VMs away from live nodes: on request, to drain a node, or because the node cannot keep a VM running.
 
 A move is stored in the VM's ledger row (`to`). During the move, neither node starts or resumes the VM on its own. The master
-ends the move only when it has reports from both nodes, or a proof. So a move survives a change of master, a daemon restart, and
-a migration that fails half-way on either side. Rules: safety.md, "Moves".
+ends the move only when it has reports from both nodes, or a proof that a lost node runs nothing. So a move survives a change of
+master, a daemon restart, and a migration that fails half-way on either side. Rules: safety.md, "Moves".
 """
 
 from dataclasses import replace
@@ -22,7 +22,7 @@ take longer."""
 AGAIN_MS = 60_000
 """Retry interval for a VM that could not be moved, or that no node can keep running."""
 PASSING = (Pause.BUSY.value, Pause.STARTING.value)
-"""The causes of a temporary pause. Moving a VM during such a pause would discard the VM's memory."""
+"""The causes of a temporary pause. A VM is not moved during such a pause, because the move would discard its memory."""
 IN_TRANSIT_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
 
@@ -31,7 +31,7 @@ IN_TRANSIT_MS = 5000
 
 
 def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
-    """Return the changed rows of VMs whose move ended or needs new reports. `lost`: nodes that are proven to run nothing."""
+    """Return the new rows of VMs whose move has ended or needs new reports. `lost`: nodes that are proven to run nothing."""
     ledger = s.replica.ledger
     s.planning.in_transit_since = {name: since for name, since in s.planning.in_transit_since.items() if name in ledger.moving}
     s.planning.failed_to = {name: nodes for name, nodes in s.planning.failed_to.items() if name in ledger.placements}
@@ -50,7 +50,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return replace(row, asked=False)
     if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
         return None
-    # A migration in flight may still complete on the target node, even if a proof says that the node runs nothing.
+    # A migration in flight may still complete on the target node, even after that node was proven to run nothing.
     if not here.stuck and (row.live or row.to not in lost):
         return None
     if (again := asked(s, row, lost, now)) is not row:
@@ -92,9 +92,9 @@ def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the new row of a moving VM that no longer has an instance on its old node, or None to wait.
 
-    A suspended instance on the new node may have received only part of its memory. A complete instance starts to run soon, so
-    the master waits, and restarts the VM if the instance stays suspended. The master also waits if neither node reports an
-    instance, because the new node's report may be late.
+    A suspended instance on the new node may have received only part of its memory. The master waits, because a complete
+    instance starts to run soon. If the instance stays suspended, the master restarts the VM. The master also waits if neither
+    node reports an instance, because the new node's report may be late.
     """
     there, off = member_reports.report_of(s, row.vm.name, row.to), _shut_down(s, row)
     over, anew = replace(row, node=row.to, to=NodeId(0), live=True, asked=False), row.generation + 1
@@ -128,7 +128,7 @@ def _shut_down(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a user shut the VM down during a live migration.
 
     The result is always False for a move that is not live. In such a move the daemon shuts the VM down itself, and a restarted
-    daemon could mistake that for a shutdown by the user.
+    daemon could wrongly attribute the shutdown to the user.
     """
     name = row.vm.name
     return row.live and any(
@@ -182,7 +182,7 @@ def busy(s: RecoveryScope, row: Placed) -> str:
 
 
 def elsewhere(s: RecoveryScope, row: Placed, live: bool) -> Plan:
-    """Plan another node for a VM. A node to which a recent move of the VM failed is chosen only as a last resort."""
+    """Choose another node for a VM. If a recent move to some node failed, choose that node only as a last resort."""
     failed = s.planning.failed_to.get(row.vm.name, set())
     planned = inputs.choose(s, [row], {row.node} | failed, live)
     if planned.placements or not failed:
@@ -207,7 +207,7 @@ def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> di
 def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
-        # An immovable VM gets no back-off, so that it moves as soon as it is reported as movable.
+        # A VM that cannot be migrated gets no back-off, so that it moves as soon as its node reports that it can.
         if not inputs.immovable(s, rows[each.vm.name]):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
@@ -228,7 +228,7 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return a new placement for a VM that keeps failing on its node.
 
-    If the VM has failed on all nodes, it stays on its current node, which retries later."""
+    If the VM has failed on all nodes, the VM stays on its current node, and that node tries to start it again later."""
     rows = s.replica.ledger.placements
     for node in s.group.present:
         for trouble in s.group.peers[node].inventory.troubles:
@@ -245,7 +245,7 @@ def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 
 
 def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
-    """Return a ledger row that relocates a VM that cannot be resumed; None if the VM fits on no node that is still untried."""
+    """Return a ledger row that relocates a VM after failed resumes. Return None if the VM fits on no untried node."""
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
     if planned.placements:

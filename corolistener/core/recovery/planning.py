@@ -9,7 +9,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 @dataclass(slots=True)
 class Planning:
-    """The master's planning state. `alarm` is an operator's request to begin or end a panic that is not in the ledger yet."""
+    """The master's planning state. `alarm` holds a request to begin or end a panic until the ledger records the request."""
 
     alarm: Alarm | None = None
     unread: set[NodeId] = field(default_factory=set)
@@ -19,7 +19,7 @@ class Planning:
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)
-    """For each VM, the destination nodes to which a move has failed since its last successful move."""
+    """For each VM, the destinations of the moves that have failed since the VM last moved successfully."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
     """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
 

@@ -1,7 +1,7 @@
 """The master's decisions about VMs: recording proofs, relocation, adoption, freezing, shutdown and panic.
 
-Pending relocations need not be handed over between masters. Each master derives them from the ledger: they are the placements
-on lost nodes. So no relocation is lost when a master dies.
+A new master needs no handover. It finds the pending relocations in the ledger: they are the placements on lost nodes. So no
+relocation is lost when a master dies.
 """
 
 from collections.abc import Callable
@@ -116,7 +116,7 @@ def alarmed(s: RecoveryScope, message: Alarm) -> None:
 
 
 def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
-    """Forget a pending panic request if the cluster continued without this node. Otherwise resend it for new members."""
+    """Drop a pending panic request if the cluster continued without this node. Otherwise resend the request for new members."""
     if s.planning.alarm is not None and s.me in fact.formed.left_behind:
         s.planning.alarm = None
     elif s.planning.alarm is not None:

@@ -43,7 +43,7 @@ class LedgerStatus:
     - `stored`: the version on this node's disk, which survives a power loss.
     - `open`: True if the members of the view agree on the ledger.
     - `committed`: True if a majority has stored the whole ledger on disk.
-    - `doubt`: why this replica cannot be trusted to show what was committed, or ''.
+    - `doubt`: why this replica may lack committed changes, or ''.
     - `waits`: why the members must not open the ledger now, or ''.
     - `owner`: the cluster that the ledger belongs to.
     """
@@ -64,7 +64,8 @@ class Debt:
 
     - `vms`: the number of VMs that are placed on the node and should run.
     - `proof`: the kind of proof that the node runs nothing; '' if there is no proof yet.
-    - `agent_waits_ms`: how much longer fencing is postponed because no member has seen the node since the cluster started.
+    - `agent_waits_ms`: the remaining delay before fencing. The delay applies if no member has seen the node since the cluster
+      started.
     - `agent_said`: why a fence agent could not switch the node off, or ''.
     """
 
@@ -77,7 +78,7 @@ class Debt:
 
 @dataclass(frozen=True, slots=True)
 class RolledBack:
-    """The last rollback of an operator's change, from version `version` to the content of version `to`.
+    """The last rollback of corosync.conf: the operator's version `version` was replaced by the content of version `to`.
 
     - `lost`: the nodes whose loss caused the rollback; empty if the cause was a loss of quorum.
     - `done`: True if this node no longer has the changed file.
@@ -122,18 +123,18 @@ class Status:
     """Why the running corosync does not match corosync.conf, and the command that corrects it; '' if it matches."""
     differences: tuple[Difference, ...] = ()
     appeared: tuple[tuple[str, int, int], ...] = ()
-    """Devices on which other programs put the cloud IP: name, number of times, ms since the last time."""
+    """One tuple for each device on which another program put the cloud IP: (name, count, ms since the last time)."""
     rolled_back: RolledBack | None = None
     """The last rollback of corosync.conf; None if there was no rollback in the last 24 hours."""
     missing_links: tuple[tuple[NodeId, NodeId, NodeId], ...] = ()
     """The missing links, as triples (a, b, c): nodes a and b cannot reach each other, but both reach node c. The links are
     surveyed only while this node has no lease."""
     corosync_stopped: bool = False
-    """True if this node has stopped its corosync, because no ring that includes this node would be stable."""
+    """True if this node has stopped its corosync, because the ring would be unstable with this node in it."""
     level: int | None = None
     """The protocol level of the view; None without a view."""
     held_back_by: tuple[NodeId, ...] = ()
-    """The members that keep the view at its protocol level, although another member supports a higher level."""
+    """The members that keep the view's protocol level low, because they support a lower level than some other member."""
 
 
 def status_of(s: StatusScope, now: Instant) -> Status:

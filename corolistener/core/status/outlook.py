@@ -11,11 +11,11 @@ class Outlook(NamedTuple):
 
     connected: bool = False
     settled: bool = False
-    """True if it is known whether this node is quarantined (`disallowed`) in `ring`."""
+    """True once this node knows whether it is quarantined (`disallowed`) in the ring `ring`."""
     ring: int = 0
     quorate: bool = False
     members: tuple[int, ...] = ()
-    """The members, except disallowed nodes. A node stays a member while its daemon restarts."""
+    """The members, except quarantined (`disallowed`) nodes. A node stays a member while its daemon restarts."""
     disallowed: tuple[int, ...] = ()
     master: int | None = None
     version: int = 0
@@ -24,7 +24,7 @@ class Outlook(NamedTuple):
 
 
 def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
-    """Return the state for client programs. During view formation the previous state is kept, except for a loss of quorum."""
+    """Return the state for client programs. While a view forms, return the previous state, but report any loss of quorum."""
     group, quorate = s.group, s.quorum.quorate
     if not group.joined:
         return Outlook(version=before.version)
@@ -33,8 +33,8 @@ def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
         return before._replace(connected=True, settled=False, quorate=before.quorate and quorate, master=master)
     disallowed = tuple(sorted(node for node, peer in group.peers.items() if peer.disallowed))
     members = tuple(sorted({*group.peers, *group.pending}.difference(disallowed)))
-    # A daemon that stalled for longer than its lease may have been quarantined without a ring change. That becomes clear only
-    # after its next Hello, so until then the state is not reported as settled.
+    # A daemon that stalled for longer than its lease may have been quarantined without a ring change. The daemon learns that
+    # only after its next Hello. Until then, `settled` is False.
     stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.valid(now)))
     master = s.elected.master if quorate else None
     return Outlook(

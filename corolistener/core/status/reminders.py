@@ -9,12 +9,12 @@ EVERY_MS = 60_000
 NAMES_MOST = 10
 """Maximum number of names in a log line. If 10 000 VMs wait for the same reason, the log gets one line."""
 TOLD = ("frozen", "given-up", "manager", "no-room", "unkept", "unplaced")
-"""The reasons for waiting that this module logs. Two other reasons are logged elsewhere: a missing proof is logged per node
-(core/fencing/proofs), and a panic is logged for the whole cluster."""
+"""This module logs the VMs that cannot run for one of these reasons. Two other reasons are logged elsewhere. A missing proof
+that a lost node is off is logged per node (core/fencing/proofs). A panic is logged for the whole cluster."""
 
 
 def remind(s: StatusScope, now: Instant) -> None:
-    """Log one line per reason every minute. The first lines are logged one minute after this node became master."""
+    """Every minute, log the VMs that cannot run, one line per reason. Begin one minute after this node became master."""
     if not s.role.acting or not s.replica.open:
         s.remind_at = None
         return

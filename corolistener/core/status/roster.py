@@ -44,8 +44,8 @@ class Seat:
 class Roster:
     """All nodes by id, and the votes.
 
-    - `expected`, `needed`: the expected votes, and the votes needed for quorum. Each is the higher of votequorum's number and
-      the number that the majority rule requires (safety.md, rule 3).
+    - `expected`, `needed`: the expected votes, and the votes needed for quorum. Each value is the maximum of votequorum's value
+      and the value that the majority rule requires (safety.md, rule 3).
     - `device`: the number of votes that the quorum device has.
     - `cast`: the number of votes that the quorum device casts for this partition.
     - `in_step`: True if every member runs the corosync.conf in force and has the whole ledger on its disk.
@@ -77,7 +77,7 @@ class Roster:
 
 
 def roster_of(s: StatusScope) -> Roster:
-    """Return the nodes of the nodelist in force, and those that are in the ring without being listed."""
+    """Return the nodes of the current nodelist, plus any nodes that are in the ring but not in the nodelist."""
     entries = {node: NodeEntry(node, "", "", 0, None, 0) for node in (s.me, *s.group.ring_nodes)}
     entries |= {entry.id: entry for entry in s.in_force.nodes}
     quorum = s.quorum

@@ -51,7 +51,7 @@ class VmStatus:
     - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
     - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
     - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
-    - `bound`: the first unmet requirement in `lacks`, if no other member could start the VM.
+    - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
     """
 
     placed: Placed
@@ -100,7 +100,7 @@ class CarrierStatus:
 class MemberReports:
     """The members' reports about the selected VMs.
 
-    `refused` holds the VMs of lost nodes that fit on no node. It is computed on first use, and is None until then.
+    `refused` holds the VMs of lost nodes that fit on no node. `refused` is computed on first use, and is None until then.
     """
 
     reports: dict[VmName, dict[NodeId, Report]] = field(default_factory=lambda: defaultdict(dict))
@@ -114,7 +114,7 @@ class MemberReports:
 
 
 def vms_of(s: StatusScope, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
-    """Return the status of the selected VMs, sorted by name, and whether there are more."""
+    """Return the status of the selected VMs, sorted by name, and whether another page of results follows."""
     rows = s.replica.ledger.placements
     there = rows.keys() if selection.node is None else s.replica.ledger.at.get(selection.node, set())
     found = sorted(there if selection.names is None else selection.names & there)
@@ -125,7 +125,7 @@ def vms_of(s: StatusScope, selection: Selection) -> tuple[tuple[VmStatus, ...], 
 
 
 def counts_of(s: StatusScope) -> tuple[Counter[str], Counter[str]]:
-    """Return the number of VMs in each state, and the number of waiting VMs for each reason."""
+    """Return the number of VMs in each state, and the number of VMs that wait to run, grouped by reason."""
     states, waiting = _survey(s)
     return states, Counter({why: len(names) for why, names in waiting.items()})
 
@@ -159,7 +159,7 @@ def _survey(s: StatusScope) -> tuple[Counter[str], dict[str, list[VmName]]]:
 
 
 def _unplaced(s: StatusScope) -> list[VmName]:
-    """Return the VMs that a user started on a node without a lease, and that are still suspended for that reason.
+    """Return the VMs that are still suspended because a user started them while their node had no lease.
 
     The node resumes such a VM only if the ledger marks the VM as running. These VMs are either not in the ledger yet, or are
     still marked as shut down.
@@ -167,7 +167,7 @@ def _unplaced(s: StatusScope) -> list[VmName]:
     found = set[VmName]()
     for node in sorted(s.group.present):
         for report in s.group.peers[node].inventory.instances:
-            ours = report.pause in ("", Pause.NODE.value)  # otherwise a user paused it, or it resumes automatically
+            ours = report.pause in ("", Pause.NODE.value)  # any other pause is the user's, or ends automatically
             if report.state is VmState.SUSPENDED and ours and not report.unmanaged:
                 row = s.replica.ledger.row_of(report.vm)
                 if row is None or (row.node == node and not (row.on or row.to or row.frozen)):
@@ -250,7 +250,7 @@ def _state(s: StatusScope, row: Placed, members: MemberReports) -> str:
 
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:
-    """Return the state of a VM if no node that may hold the VM is present."""
+    """Return the state of a VM when none of the nodes that may have an instance of the VM is present."""
     if not s.quorate or any(presence.here(s, node) for node in row.holders):
         return IN_DOUBT
     return "lost" if row.on else "none"
@@ -273,8 +273,7 @@ def _given_up(row: Placed, members: MemberReports) -> bool:
 
 
 def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
-    """Return why a VM that should run is not being started, and why nodes were rejected for it. The reason is ''
-    for other VMs."""
+    """Return why no node is starting a VM that should run ('' if that is not the case), and why nodes were rejected."""
     ledger = s.replica.ledger
     if not row.on or state not in ("lost", "none"):
         return "", ()
@@ -313,7 +312,7 @@ def _local(row: Placed, members: MemberReports) -> tuple[str, ...]:
 
 
 def carriers_of(s: StatusScope) -> tuple[CarrierStatus, ...]:
-    """Return all nodes of the nodelist, and others that may have VMs or are in maintenance, sorted by id."""
+    """Return the status of each node that is in the nodelist, may have VMs, or is in maintenance, sorted by id."""
     used, count = Counter[NodeId](), Counter[NodeId]()
     for row in s.replica.ledger.placements.values():
         for node in row.holders if row.on else ():

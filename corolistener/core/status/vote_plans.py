@@ -1,7 +1,7 @@
 """Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety.md, rule 3; decisions/0040).
 
-Votes change by one in each transaction. Then every majority before a step shares a node with every majority after it. The
-functions refuse a request by raising RequestRefused.
+Each configuration transaction adds or removes only one vote. Then every majority before a step shares a node with every
+majority after it. The functions refuse a request by raising RequestRefused.
 """
 
 from collections.abc import Mapping
@@ -29,8 +29,8 @@ def check_changeable(roster: Roster) -> None:
 def for_expected(roster: Roster, expected: int) -> Votes:
     """Return the votes that each node must have so that the cluster expects `expected` votes.
 
-    To lower the total, votes are taken from dead nodes, highest id first. To raise it, nodes without a vote get one vote,
-    members first.
+    To lower the total, take votes from dead nodes, highest id first. To raise the total, give one vote to each node that has no
+    vote, starting with the members.
     """
     votes = roster.votes
     total = roster.device + sum(max(1, each) for each in votes.values())
@@ -73,8 +73,8 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
 def _check_gapless(roster: Roster, *lists: Votes) -> None:
     """Refuse a step during which quorum could be lost.
 
-    During a step, the nodes announce their new votes and expected votes in any order. So the worst case is checked: the
-    members' lowest vote count must reach the highest quorum threshold.
+    During a step, the nodes announce their new votes and expected votes in any order. So check the worst case: the lowest
+    possible sum of the members' votes must reach the highest possible quorum threshold.
 
     The members must also be a majority without the quorum device, because the device cannot store the ledger.
     """

@@ -1,1 +1,1 @@
-"""The VM instances on this node: their observed states, their targets and next operations; and the node's watchdog."""
+"""The VM instances on this node (observed state, desired state and next operation), and the node's watchdog."""

@@ -33,6 +33,6 @@ class Leaving:
 
     emptying: Instant | None = None
     staying: Instant | None = None
-    """The time since which this node has been ready to leave, but has stayed because other leaving nodes need its votes."""
+    """When this node began to delay its leave, because other leaving nodes still need its votes for quorum."""
     ask_at: Instant = Instant(0)
     """The earliest time at which this leaving node repeats its request to enter maintenance."""

@@ -20,7 +20,7 @@ STAY_MS = SHUT_DOWN_MS + 30_000
 
 
 def asked(s: VmsScope, now: Instant) -> None:
-    """Handle SIGTERM. The node waits until it has no VMs and no other node needs its vote; a second SIGTERM skips this wait."""
+    """Handle SIGTERM: leave once this node has no VMs and no other node needs its vote. A second SIGTERM skips the wait."""
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
@@ -44,7 +44,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
 
 
 def must_empty(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has VMs or incoming VMs, and may still move them or shut them down before it leaves."""
+    """Return True if this node has local or incoming VMs, and can still move them or shut them down before leaving."""
     # Foreign and rogue instances are neither moved nor shut down.
     ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
     moving = member_reports.incoming(s, s.me) or _handing_over(s, now)
@@ -55,7 +55,7 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
 def _handing_over(s: VmsScope, now: Instant) -> bool:
     """Return True while the ledger shows a live migration from this node to a member, unless the wait has timed out.
 
-    If the source left earlier, the master would mistake a late report of the target for a failed migration, and reboot the VM.
+    If this node left earlier and the target reported late, the master would assume a failed migration and reboot the VM.
     """
     if s.departure.emptying is not None and now >= s.departure.emptying + EMPTYING_MS:
         return False
@@ -63,7 +63,7 @@ def _handing_over(s: VmsScope, now: Instant) -> bool:
 
 
 def empty(s: VmsScope, now: Instant) -> bool:
-    """Return True if there are no VMs to wait for, or after a timeout. The node then suspends the remaining VMs and leaves."""
+    """Return True if no VMs are left, or if the wait for them timed out. The node then suspends remaining VMs and leaves."""
     assert s.departure.emptying is not None
     over = now >= s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
     return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
@@ -86,8 +86,8 @@ def needed(s: VmsScope, now: Instant) -> bool:
     """Return True if this node must delay its leave, because other leaving nodes still have VMs and need its vote for quorum.
 
     Without quorum, those nodes would suspend their guests while the guests are shutting down. This node does not count on the
-    vote of another leaving node, which may have decided to go at the same moment. It stays for at most `STAY_MS`, which is
-    enough for the other nodes to shut down their VMs.
+    vote of another leaving node, which may have decided to go at the same moment. This node delays its leave by at most
+    `STAY_MS`, which is enough for the other nodes to shut down their VMs.
     """
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
         return False

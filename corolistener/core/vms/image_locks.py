@@ -29,9 +29,9 @@ def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     The result is False in these cases:
     - The ledger records the VM as shut down, so no node will start it.
     - The instance is rogue or foreign, so it belongs to its user.
-    - The VM is already placed on another node. Such an outdated instance does not delay the leave.
-    - This node is alone, so no node receives its `Farewell`. Nodes in `ring_nodes` count as receivers too: during a ring change
-      this node can be alone in the group, yet the members of the next ring receive the message.
+    - The VM is already placed on another node. The local instance is then outdated, and does not delay the leave.
+    - This node is alone, so no node receives its `Farewell`. This node is not alone if `ring_nodes` lists other nodes. During a
+      ring change, the group can contain only this node, but the members of the next ring still receive the message.
     """
     row = s.replica.ledger.placements.get(name)
     heard = s.mode is Mode.LEAVING and len({*s.group.here, *s.group.ring_nodes}) > 1 and s.replica.ledger.panic is None

@@ -15,7 +15,7 @@ class Target(Enum):
     """The desired state of an instance."""
 
     KEEP = "keep"
-    """Leave the instance as it is until more is known."""
+    """Leave the instance unchanged until its desired state can be determined."""
     RUN = "run"
     SUSPEND = "suspend"
     DESTROY = "destroy"
@@ -65,13 +65,13 @@ class Instance:
     - `crashes`: the number of crashes since `crashed_at`.
     - `crash_unreported`, `pause_unreported`: True if the last crash, or the last pause, is not logged yet.
     - `why`: why the last operation failed.
-    - `exhausted`: the generation in which this node has stopped retrying. The master may then place the VM elsewhere.
+    - `exhausted`: the generation in which this node gave up starting the VM. The master may then place the VM elsewhere.
 
     Pauses:
     - `pause`: why the instance is suspended.
     - `labelled`: True if the instance has the label "paused by its user".
     - `ours`: True if this node requested the suspension.
-    - `woken`: True if an operator asked to resume the VM that its user had paused.
+    - `woken`: True if an operator asked to resume the VM after its user had paused it.
     - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
     - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
     - `again_at`: the earliest time for the next resume or start.
@@ -85,7 +85,7 @@ class Instance:
     - `tried`: the generation and the destination of the last attempted move.
     - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
-    - `grace_until`: when the incoming instance of a failed migration is destroyed, unless it is seen running before.
+    - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
 
     Adoption:
     - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
@@ -155,11 +155,11 @@ class Instance:
 
     @property
     def there(self) -> bool:
-        """Return True if the instance belongs in the inventory: it exists, may exist, or stopped for an unknown reason."""
+        """Return True if the instance belongs in the inventory: it exists, may exist, or has stopped for an unknown reason."""
         return self.state is not None or self.doubt or self.risky or self.ended_at is not None
 
     def ends_by_us(self, now: Instant) -> bool:
-        """Return True if this node has requested a shutdown or a destroy, so the instance is expected to stop at `now`."""
+        """Return True if a stop at time `now` is expected, because this node has requested a shutdown or a destroy."""
         return (
             self.asked_at is not None or now < self.former or (self.ticket is not None and self.operation is Operation.DESTROY)
         )
@@ -173,24 +173,24 @@ class Instance:
 
     @property
     def quiet(self) -> bool:
-        """Return True if the instance is certainly not running (or is foreign), and nothing in flight can make it run."""
+        """Return True if the instance is foreign or certainly not running, and no operation in flight can make it run."""
         if self.foreign:
             return not self.risky
         return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.busy)
 
     @property
     def busy(self) -> bool:
-        """Return True if a hypervisor job (a dump, a start) has suspended the instance, and may resume it without a request."""
+        """Return True if a hypervisor job (a dump or a start) has suspended the instance and may resume it automatically."""
         return self.state is VmState.SUSPENDED and self.pause in (Pause.BUSY, Pause.STARTING)
 
     @property
     def notes(self) -> bool:
-        """Return True if the instance needs the label "suspended by this node", which the next daemon process reads."""
+        """Return True if the instance must be labelled "suspended by this node", to inform the next daemon process."""
         return self.unheard and self.state is VmState.SUSPENDED and self.pause is Pause.CALL and self.quiet
 
     @property
     def failing(self) -> bool:
-        """Return True if this node cannot keep the VM running: the node is retrying, or has stopped retrying."""
+        """Return True if this node cannot keep the VM running: the node is retrying after a failure, or has given up."""
         return bool(self.exhausted or self.crashes or self.pauses) or (
             bool(self.failures) and self.operation in (Operation.START, Operation.RESUME)
         )
@@ -281,15 +281,15 @@ class Instance:
         self.asked_again()
 
     def vanished(self, own: bool, now: Instant) -> None:
-        """Record that the instance is gone. Unless this node stopped it (`own`), delay a restart until the
-        cause is reported."""
+        """Record that the instance is gone. If this node did not stop it (`own` is False), a restart must wait for the
+        cause."""
         if not own and self.state is not None and not self.arriving and not self.stopping:
             leaves = self.operation is Operation.MIGRATE and self.tried is not None
             self.ended_at, self.ended_running = now, self.ran and not leaves
         self.gone()
 
     def explain(self, now: Instant, timing: Timing) -> bool:
-        """Assume a cause for the instance's stop if none was reported within `CAUSE_MS`: a crash, if the VM was running.
+        """Stop waiting for the cause of the instance's stop after `CAUSE_MS`. If the VM was running, assume a crash.
 
         Return True if the wait timed out in this call.
         """
@@ -319,7 +319,7 @@ class Instance:
         """Return the next operation toward `target`; None if nothing is due. `generation`: the placement's generation."""
         operation = self._toward(target, generation)
         if self.ticket is not None:
-            # Suspend and destroy do not wait for the operation in flight, because the VM must not run. All others wait.
+            # Suspend and destroy do not wait for the operation in flight, because the VM must not run. Other operations wait.
             return (
                 operation
                 if operation in (Operation.SUSPEND, Operation.DESTROY) and self.operation not in (operation, Operation.DESTROY)
@@ -372,14 +372,14 @@ class Instance:
             case VmState.SUSPENDED:
                 return self._unpaused()
             case VmState.RUNNING if self.doubt:
-                return Operation.RESUME  # harmless for a running instance; success confirms that the instance runs
+                return Operation.RESUME  # harmless if the instance runs; success removes the doubt about its state
             case VmState.RUNNING if self.generation != generation or self.labelled:
                 return Operation.MARK
             case _:
-                return None  # the instance runs with the right labels, or its state is unknown (VmState is an open enum)
+                return None  # the instance runs with the right labels, or has a state that this version does not know
 
     def _unpaused(self) -> Operation | None:
-        """Return the next operation to make a suspended instance run: it depends on the cause of the pause."""
+        """Return the next operation to make a suspended instance run. The operation depends on the cause of the pause."""
         match self.pause:
             case Pause.BUSY | Pause.STARTING:
                 return None

@@ -33,13 +33,13 @@ class Instances:
     """Until this time, pauses are not attributed to users, because the previous daemon process may have requested them."""
     held: bool = False
     taken_in: bool = False
-    """True if this process was admitted to a view whose ledger is committed."""
+    """True if this daemon process has been admitted to a view whose ledger is committed."""
     since: Instant | None = None
     """The time at which this node lost the right to run VMs; None while it has that right."""
     defined: dict[VmName, str] = field(default_factory=dict)
     """The UUID of every VM that is defined here, whether it runs or not."""
     saved: dict[VmName, int] = field(default_factory=dict)
-    """For each VM whose memory the hypervisor has saved: the generation of that memory."""
+    """For each VM with a saved memory image on this node: the generation in which the image was saved."""
     undefined: set[VmName] = field(default_factory=set)
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
@@ -53,9 +53,10 @@ class Instances:
     """The ledger index of the last change to any VM that runs or is placed on this node. Once this index is committed, the
     placements of all those VMs are committed."""
     waiting: set[VmName] = field(default_factory=set)
-    """The VMs that are placed here but not running, or that are moving. Inventories of other members may affect them."""
+    """The VMs that are placed here but not running, or that are moving. Their next step may depend on other members'
+    inventories."""
     compared: Memo = field(default_factory=Memo)
-    """Cache key: the inputs from which the inventory was last built and compared with the last sent inventory (`told`)."""
+    """Cache key: the inputs of the last inventory that was built. An unchanged key means that no new inventory is needed."""
     looked: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass."""
 
@@ -105,7 +106,8 @@ class Instances:
         steady: bool = False,
         timing: Timing = TIMING,
     ) -> None:
-        """Record the hypervisor's list of all instances. Because the hypervisor answers, failed operations are retried at once.
+        """Record the hypervisor's list of all instances. The list shows that the hypervisor works, so retry failed operations
+        at once.
 
         An instance in the first list may be shutting down because the former daemon process requested that.
         """
@@ -178,7 +180,8 @@ class Instances:
         - If the instance is already recorded as gone, the report does not count as a second stop. It is a late report about the
           earlier instance, even if a start with an uncertain outcome has been attempted since.
         - Each stop has exactly one cause, and the VM is not restarted while this node waits for that cause.
-        - A late report can show that an assumed crash was a user's shutdown. Before the next start, that cancels the crash.
+        - A late report can show that an assumed crash was a user's shutdown. If the report arrives before the next start, the
+          stop no longer counts as a crash.
         """
         instance = self.vms.get(name)
         self.turn += 1

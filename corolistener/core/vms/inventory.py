@@ -39,7 +39,8 @@ def inventory(
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
-    """Return the instances for the inventory, and a flag that is False if `all_named` caused an instance to be omitted."""
+    """Return the instances for the inventory, and whether the list is complete. It is always complete if `all_named` is
+    True."""
     there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
     told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
     said = [instance for instance in told if all_named or instance.generation or instance.rogue or instance.vm.name in rows]

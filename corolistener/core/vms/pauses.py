@@ -16,12 +16,12 @@ TROUBLES = {
     Pause.WATCHDOG: "its own watchdog has stopped it",
     Pause.OTHER: "it pauses again after each resume",
 }
-"""Pauses that count as failures. OTHER counts only if this node has just resumed the VM."""
+"""The causes of a pause that count as failures. `Pause.OTHER` counts only if this node has just resumed the VM."""
 HOLD_MS = 60_000
 """How long (ms) a VM must run after a pause before it counts as recovered."""
 YOUNG_MS = 5000
-"""For this time (ms) after the first VM list, a new daemon attributes no pause to a user, because the previous daemon process
-may have requested the pause."""
+"""How long (ms) after the hypervisor's first VM list a new daemon assumes that pauses do not come from users. The previous
+daemon process may have requested such a pause."""
 
 
 def noticed(
@@ -67,7 +67,7 @@ def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) ->
 
 
 def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
-    """Count a pause that a failure of the VM caused. The back-off doubles with each such pause in a row."""
+    """Count a pause caused by a VM failure. The delay before the next resume doubles with each consecutive pause."""
     if now >= instance.paused_at + HOLD_MS:
         instance.pauses = 0
     instance.pauses, instance.paused_at = instance.pauses + 1, now

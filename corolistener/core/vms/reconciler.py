@@ -2,8 +2,8 @@
 
 An instance keeps running while this node has a lease. An instance is started or resumed only if the ledger is open and the
 placement is committed. Without a lease all instances are suspended until this node is admitted to a primary view whose ledger
-is committed. They are destroyed earlier if other nodes may start their VMs (`abandoned`). Rules: safety.md, "The argument",
-points 1 to 6."""
+is committed. The suspended instances are destroyed before that if other nodes may start the same VMs (`abandoned`). Rules:
+safety.md, "The argument", points 1 to 6."""
 
 from dataclasses import dataclass, replace
 
@@ -47,7 +47,7 @@ def waiting(s: VmsScope, now: Instant) -> bool:
 
 
 def lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
-    """Keep all VMs here suspended until this node is admitted again."""
+    """Keep all VMs on this node suspended until the node is admitted to a primary view again."""
     s.standing.hold(unlisted.responsible(s))
     s.instances.held = s.instances.held or s.lease.ever_held
 
@@ -83,12 +83,12 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
         case DefinitionSeen(name, uuid, memory):
             rogues.seen(s, name, uuid, memory)
     rogues.judge(s, sure=False)
-    if not s.lease.ever_held:  # before the first lease, any VMs here were left by a previous daemon process of this boot
+    if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
 
 
 def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
-    """Request a new reconcile pass if a member's inventory mentions a VM that is waiting on this node.
+    """Request a new reconcile pass if a member's inventory mentions a VM that waits to start or move on this node.
 
     If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
     """
@@ -193,7 +193,7 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
 
 
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions) -> Target:
-    """Return the instance's desired state according to its placement. First update its rogue flag and its failure state."""
+    """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
     held, other = s.instances.held, _other(s, row)
     sure = (
         given.may_run
@@ -229,8 +229,8 @@ def abandoned(s: VmsScope, now: Instant) -> bool:
 def _abandoned_at(s: VmsScope) -> Instant | None:
     """Return when `abandoned` becomes True, or None if it never does.
 
-    The other members wait one lease period longer before they start this node's VMs. Their timeout starts at the membership
-    change, which cannot precede this node's last confirmed heartbeat.
+    The other members start this node's VMs at least one lease period after that time. The reason is that their timeout starts
+    at the membership change, which cannot precede this node's last confirmed heartbeat.
     """
     if s.instances.since is None or not s.lease.ever_held or not s.quorum.exclusive:
         return None
@@ -241,7 +241,7 @@ def _abandoned_at(s: VmsScope) -> Instant | None:
 def least_ms(s: VmsScope) -> int | None:
     """Return the shortest timeout (ms), counted from lease expiry, after which other nodes may assume that no VM runs here.
 
-    Return None if no proof by timeout is possible.
+    Return None if other nodes may never assume that from a timeout alone.
     """
     since = replace(admission.announced(s), lease_ms=0)
     waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.vms.proofs]
@@ -260,7 +260,7 @@ def _due(instances: Instances) -> list[Instant]:
 
 
 def _other(s: VmsScope, row: Placed | None) -> Report | None:
-    """For a moving VM, return the instance report from the other node involved. Return None if there is no move
+    """For a moving VM, return the instance report of the move's other node. Return None if there is no move
     or no report."""
     return (
         member_reports.report_of(s, row.vm.name, row.to if row.node == s.me else row.node)
@@ -358,7 +358,7 @@ def say(s: VmsScope, now: Instant) -> None:
 
 
 def _overtaken(s: VmsScope, told: Inventory) -> bool:
-    """Return True if the master needs a new inventory, because a local VM's placement changed after `told` was sent."""
+    """Return True if the master needs a new inventory, because a local VM's placement changed since the inventory `told`."""
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
         return False

@@ -20,8 +20,9 @@ def judge(s: VmsScope, sure: bool) -> None:
 
     `sure` is True if this node has a lease and an open ledger.
 
-    This function also runs after each report of the hypervisor, even without a lease. Waiting for a lease would be too late:
-    another member can adopt a reported VM first, and the ledger then no longer shows that the VM was unknown to other nodes.
+    This function also runs after each report of the hypervisor, even without a lease. It must not wait for a lease, because
+    another member could adopt a reported VM in the meantime. The ledger would then no longer show that the VM was unknown to
+    other nodes.
     """
     for name, instance in s.instances.vms.items():
         _judge(s, name, instance, sure)
@@ -31,7 +32,7 @@ def judge(s: VmsScope, sure: bool) -> None:
 
 
 def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
-    """Stop tracking a replaced VM if the ledger no longer requires it to run here, or if `instance` describes that VM again."""
+    """Stop tracking a VM that a user replaced, if the VM need no longer run here, or if `instance` is that VM again."""
     row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
     if row is not None and row.on and s.me in row.holders and row.vm.is_same(uuid):
         if not instance.vm.is_same(uuid):
@@ -69,7 +70,7 @@ def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
     """Record a new or removed definition, or a change of the VM's saved memory.
 
     If the definition of a VM that is placed on this node disappears, a user must have removed it, because this daemon never
-    undefines such a VM.
+    removes such a definition.
     """
     instances, row = s.instances, s.replica.ledger.placements.get(name)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
@@ -105,7 +106,7 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return True if, according to this node's data, no other node runs the VM or would start it.
 
     That is the case if the instance has no label, and the ledger either lacks the VM or records it as shut down on this node.
-    The instance's memory then stays up to date even while this node is lost (safety.md, rule 13).
+    The instance's memory then cannot become outdated, even while this node is lost (safety.md, rule 13).
     """
     free = row is None or (row.node == s.me and not (row.on or row.to or row.frozen))
     return free and not (instance.generation or instance.rogue or instance.foreign)
@@ -114,8 +115,8 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
 def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     """Return the generation in which the memory of an unlabelled instance is up to date; 0 if the memory may be outdated.
 
-    An adopted VM starts with generation 1, and each move to another node raises the generation. So a placement here in the
-    expected generation means that no other node has run the VM meanwhile.
+    An adopted VM starts with generation 1, and each move to another node raises the generation. So if the VM is still placed
+    here with the expected generation, no other node has run the VM meanwhile.
     """
     if unheard(s, instance, row):
         return row.generation if row is not None else 1

@@ -17,8 +17,8 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
     - `sharing`: the VMs that share a disk with this VM.
 
     A VM that is not in the ledger may start, unless it has the name of a managed VM or would write to the disks of a managed
-    VM. A VM in the ledger may start only if this node has a lease. The VM also needs a committed placement on this node, a live
-    migration to this node, or a start by this daemon that is in flight.
+    VM. A VM in the ledger may start only if this node has a lease. In addition, the VM must have a committed placement here, or
+    be migrating live to this node, or this daemon must be starting it.
 
     A panic does not block a start: a panic stops only automatic decisions, not manual actions.
     """

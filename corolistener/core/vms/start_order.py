@@ -34,7 +34,7 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
     """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
-    # A node that cannot report its VMs, or must not start any, does not delay the VMs of others.
+    # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
     for name in names:
@@ -50,7 +50,7 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
 
 
 def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
-    """Return a member's report of an instance of this VM, preferring the node on which the VM is placed.
+    """Return a member's report of an instance of this VM. Prefer the report of the node on which the VM is placed.
 
     The VM is not started while any member reports an instance of it.
     """

@@ -11,13 +11,14 @@ from corolistener.ids import Instant
 
 PAUSES_MOST, PAUSES_MOST_UNREACHED = 12, 3
 """After this number of consecutive pauses caused by failures, the VM should be tried on another node. With the default
-back-off, 12 pauses take at least 2.5 minutes. The smaller number applies if this node cannot reach one of the VM's storages."""
+back-off, 12 pauses take at least 2.5 minutes. `PAUSES_MOST_UNREACHED` applies if this node cannot reach one of the VM's
+storages."""
 LATE_REPORT_MS = 3000
 """How long (ms) the destination of a failed migration waits for a late hypervisor report that the VM has arrived."""
 
 
 def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
-    """Check two timeouts: the wait for the cause of a VM's stop, and recovery after a pause. Log new crashes and pauses."""
+    """Log new crashes and pauses. Also check whether the wait for a stop's cause has ended, or a paused VM has recovered."""
     if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
         s.instances.turn += 1
     if instance.crash_unreported:
@@ -49,8 +50,8 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
         instance.asked_again()
         s.instances.turn += 1
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
-        # Clear the flag: the ledger has recorded the shutdown, or the shutdown was part of a move. A later start is a new
-        # request.
+        # Clear `ended`, because the ledger has recorded the shutdown, or the shutdown was part of a move. A later start of the
+        # VM counts as a new request.
         instance.ended = False
         s.instances.turn += 1
     if row.node == s.me:
@@ -62,7 +63,8 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
 def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
     if row.on and not row.to and lies and not instance.ended and inventory.saved(s.instances, row, s.me):
-        # The VM's memory was saved, but the hypervisor's event was lost. A fresh start would discard the saved memory.
+        # The VM's memory was saved, but the hypervisor's event was lost. Treat the VM as shut down, because a fresh start would
+        # discard the saved memory.
         instance.ended, instance.ended_at = True, None
         s.instances.turn += 1
 
@@ -77,7 +79,7 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
-    """Return `target`, but postpone a destroy if the instance is an incoming migration, which may have completed meanwhile."""
+    """Return `target`, but postpone destroying an incoming instance, because its migration may have completed meanwhile."""
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.grace_until = None
         return target

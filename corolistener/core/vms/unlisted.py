@@ -3,9 +3,9 @@
 The daemons of a new cluster start one after the other, so at first there is no quorum. The VMs that already run are not managed
 yet. No other node would start them, so they are exempt from suspension.
 
-This exemption must end before other members can adopt the VMs. So the node reports the VMs only when it no longer needs the
-exemption: after it has had its first lease, and has stored the ledger on disk for the next daemon process. Rules: safety.md,
-rule 13.
+This exemption must end before other members can adopt the VMs. So the node reports the VMs only when the exemption is no longer
+needed. That is the case once the node has had its first lease and has stored the ledger on disk for the next daemon process.
+Rules: safety.md, rule 13.
 """
 
 from corolistener.core.model.lifecycle import Mode
@@ -40,14 +40,14 @@ def over(s: VmsScope, now: Instant) -> bool:
 def named(s: VmsScope) -> bool:
     """Return True if this node's inventory includes VMs that have never been in a ledger, so that the master may adopt them.
 
-    A new node reports such VMs only after it has had a lease and has stored a ledger on its disk. A daemon process that starts
-    with a stored ledger exempts no VM from suspension, so it needs no record of which VMs this process has reported.
+    A new node reports such VMs only after it has had a lease and has stored a ledger on its disk. The next daemon process then
+    finds the stored ledger and exempts no VM from suspension. So that process need not know which VMs were reported.
     """
     return not s.replica.blank or (s.lease.ever_held and s.replica.stored != Version())
 
 
 def responsible(s: VmsScope) -> bool:
-    """Return True if this node may have an instance of a VM that some node's ledger could contain."""
+    """Return True if this node may have an instance of a managed VM, that is, a VM that may be in any node's ledger."""
     instances = [(name, instance) for name, instance in s.instances.vms.items() if not instance.foreign]
     return any(
         not unknown(s, name) for name, instance in instances if instance.state is not None or instance.doubt or instance.risky

@@ -62,11 +62,11 @@ def disarm(s: VmsScope) -> bool:
 
     Normally the node first announces that it has no watchdog, and waits until the ledger has committed that announcement.
 
-    The watchdog stays armed if a VM may be migrating to this node. No daemon would control that VM, so `Farewell` does not
-    count as a proof in this case (proofs.farewell).
+    The watchdog stays armed if a VM may be migrating to this node. No daemon would control that VM, so in this case `Farewell`
+    does not prove that the node runs nothing (proofs.farewell).
 
     A quarantined (`disallowed`) node does not wait for readmission. Readmission requires the node to destroy its outdated
-    instances, and a leaving node no longer does that.
+    instances, and a leaving node skips that cleanup.
     """
     if not s.watchdog.timeout_ms or s.watchdog.disarming or (s.replica.open and member_reports.incoming(s, s.me)):
         return True
