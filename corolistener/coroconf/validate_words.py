@@ -60,7 +60,7 @@ MEANT = {
     },
     "totem": {"name": "cluster_name", "version_config": "config_version"},
 }
-"""Common wrong key names and their corrections, by section. The search for similar words would not find these corrections."""
+"""Common mistakes in key names, and the correct names, by section. The search for similar words would not find these names."""
 
 
 def word_problems(document: Document) -> Iterator[Problem]:
@@ -96,7 +96,7 @@ def _inside(path: str) -> frozenset[str]:
 def _key(entry: Entry, path: str) -> Iterator[Problem]:
     section, _, key = entry.path.rpartition(".")
     if section != path and section in KNOWN and key in KNOWN[section]:
-        return  # `misplaced` reports a known key that is written as a dotted path outside its section
+        return  # a known key with a dotted path outside its section is reported by `misplaced`
     level, why = _judged(key if section in KNOWN else entry.key, section if section in KNOWN else path)
     if why:
         yield (warning if level else info)(entry.line, "mistyped-key" if level else "unknown-key", why)

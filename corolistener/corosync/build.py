@@ -8,7 +8,7 @@ DECLARATIONS = Path(__file__).resolve().parent / "decl"
 
 
 def builder(library: str) -> FFI:
-    """Return a cffi builder in API mode. The C compiler then checks decl/*.h, and callbacks need no executable memory."""
+    """Return a cffi builder in API mode, in which the C compiler checks decl/*.h and callbacks need no executable memory."""
     ffi = FFI()
     for header in ("corotypes.h", f"{library}.h"):
         ffi.cdef((DECLARATIONS / header).read_text())

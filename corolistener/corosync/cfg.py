@@ -31,15 +31,15 @@ class Shutdown(IntEnum):
 
 
 class ShutdownRequested(NamedTuple):
-    """corosync on this node was asked to shut down. Call reply_to_shutdown() within `cfg.shutdown_timeout` ms."""
+    """The local corosync was asked to shut down. Clients must call reply_to_shutdown() within `cfg.shutdown_timeout` ms."""
 
     flags: Shutdown
 
 
 class Link(NamedTuple):
-    """One knet link from this node to another. `connected` is knet's estimate, never a proof. `mtu` is in bytes.
+    """One knet link from this node to another. `mtu` is in bytes. `connected` is only knet's estimate.
 
-    The addresses are text from knet. An IPv6 address ends in `%` and the index of its interface.
+    The addresses are strings as knet reports them. An IPv6 address ends in `%` and the index of its interface.
     """
 
     number: int
@@ -51,7 +51,7 @@ class Link(NamedTuple):
 
 
 class NodeStatus(NamedTuple):
-    """knet's status of a node. `links` are the enabled links. The onwire versions are those of knet's protocol."""
+    """knet's status of a node. `links` are the enabled links. The onwire fields are versions of knet's wire protocol."""
 
     node: int
     reachable: bool
@@ -145,9 +145,9 @@ class Cfg(Handle):
         self._call(lib.corosync_cfg_kill_node, node, c_string("corosync_cfg_kill_node", reason, MOST_REASON))
 
     def try_shutdown(self, flags: Shutdown = Shutdown.REQUEST) -> None:
-        """Shut down corosync on this node. Waits for the trackers' votes, so use a separate thread and a separate handle.
+        """Shut down corosync on this node. The call waits for the trackers' votes, so it needs its own thread and handle.
 
-        Raises Busy if a tracker refused or did not answer in time, Exist while another request is in progress.
+        Raises Busy if a tracker refused or did not answer in time. Raises Exist while another shutdown request is in progress.
         """
         self._call(lib.corosync_cfg_try_shutdown, flags)
 

@@ -1,7 +1,7 @@
 """corosync's map of configuration and run-time state (libcmap): typed values with dotted keys.
 
-`corolistener -l` imports this module if no daemon runs, and must start fast. So the module avoids the slow imports of typing,
-dataclasses and logging.
+`corolistener -l` must start fast, and it imports this module if no daemon runs. So the module avoids the slow imports of
+typing, dataclasses and logging.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ FIRST_SIZE = 512
 
 
 class Map(IntEnum):
-    """The map to connect to: configuration and run-time state, or the read-only counters under `stats.`."""
+    """Selects one of corosync's two maps: configuration and run-time state, or the read-only counters under `stats.`."""
 
     ICMAP = 0
     STATS = 1
@@ -113,28 +113,28 @@ class Cmap(Handle):
         return _value(*self._read(_key("cmap_get", key)))
 
     def get_typed(self, key: str) -> tuple[Type, Value]:
-        """The type and the value of `key`. Raises NotExist."""
+        """Return the type and the value of `key`. Raises NotExist if the key does not exist."""
         kind, raw = self._read(_key("cmap_get", key))
         return Type(kind), _value(kind, raw)
 
     def set(self, key: str, value: Value, kind: Type) -> None:
         """Create `key`, or change its value and type. Raises InvalidParam for BINARY or STRING above 16 KiB.
 
-        Raises Access if the key is read-only, OverflowError or TypeError if `value` does not fit the type `kind`.
+        Raises Access if the key is read-only. Raises OverflowError or TypeError if `value` does not fit the type `kind`.
         """
         raw = _raw(value, kind)
         self._call(lib.cmap_set, _key("cmap_set", key), ffi.from_buffer(raw), len(raw), kind)
 
     def delete(self, key: str) -> None:
-        """Remove `key`. Raises NotExist, or Access if it is read-only."""
+        """Remove `key`. Raises NotExist if the key does not exist, and Access if the key is read-only."""
         self._call(lib.cmap_delete, _key("cmap_delete", key))
 
     def inc(self, key: str) -> None:
-        """Add 1 to an integer. Raises NotExist, or InvalidParam if the value is not an integer."""
+        """Add 1 to the value of `key`. Raises NotExist if the key is missing, InvalidParam if the value is not an integer."""
         self._call(lib.cmap_inc, _key("cmap_inc", key))
 
     def dec(self, key: str) -> None:
-        """Subtract 1 from an integer. Raises NotExist, or InvalidParam if the value is not an integer."""
+        """Subtract 1 from `key`. Raises NotExist if the key is missing, InvalidParam if the value is not an integer."""
         self._call(lib.cmap_dec, _key("cmap_dec", key))
 
     def keys(self, prefix: str = "") -> list[str]:
@@ -153,7 +153,7 @@ class Cmap(Handle):
             self._alone(lib.cmap_iter_finalize, self._handle, iteration[0])
 
     def iterate(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """The keys that begin with `prefix`, sorted, and their values. Keys that are deleted meanwhile are skipped."""
+        """Iterate over the keys that begin with `prefix`, sorted, with their values. Skips keys that are deleted meanwhile."""
         for key in self.keys(prefix):
             try:
                 yield key, self.get(key)
@@ -177,7 +177,7 @@ class Cmap(Handle):
         self._call(lib.cmap_track_delete, track)
 
     def _read(self, key: bytes) -> tuple[int, bytes]:
-        """The type and the bytes of a value of any size. Retries if the value becomes larger meanwhile."""
+        """Return the type and the raw bytes of a value of any size. Retries if the value grows during the read."""
         size, kind = ffi.new("size_t *", FIRST_SIZE), ffi.new("cmap_value_types_t *")
         while True:
             offered = size[0]

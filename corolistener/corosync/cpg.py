@@ -69,7 +69,7 @@ _library = Library(ffi, lib.cpg_fd_get, lib.cpg_dispatch, lib.cpg_finalize, lib.
 
 
 class Cpg(Handle):
-    """A connection to cpg. It can call join() only once. dispatch() returns Delivered, GroupChanged and RingChanged."""
+    """A connection to cpg, which can join a group only once. dispatch() returns Delivered, GroupChanged and RingChanged."""
 
     def __init__(self) -> None:
         """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
@@ -103,7 +103,7 @@ class Cpg(Handle):
         self._group = name
 
     def leave(self) -> None:
-        """Leave the group. After that, the handle can only be closed. Raises NotExist if it is not in a group."""
+        """Leave the group. After that, the handle can only be closed. Raises NotExist if no group is joined."""
         self._call(lib.cpg_leave, self._joined("cpg_leave"))
         self._left = True
 
@@ -119,7 +119,7 @@ class Cpg(Handle):
         self._call(lib.cpg_mcast_joined, lib.CPG_TYPE_AGREED, iovec, 1)
 
     def membership(self, group: str | bytes) -> tuple[Process, ...]:
-        """Return the processes in any `group`, even if this handle has not joined it. Empty if there is no such group."""
+        """Return the processes in `group`, even if this handle has not joined that group. Empty if there is no such group."""
         members, count = ffi.new("struct cpg_address[]", lib.CPG_MEMBERS_MAX), ffi.new("int *")
         self._call(lib.cpg_membership_get, _name("cpg_membership_get", group), members, count)
         return _processes(members, count[0])

@@ -149,6 +149,6 @@ BY_STATUS = {kind.status: kind for kind in CsError.__subclasses__()}
 
 
 def check(call: str, status: int) -> None:
-    """Raise the exception for `status`, which `call` returned, unless it is CS_OK."""
+    """Raise the exception that matches `status`, unless the status is CS_OK. `call` names the C function that returned it."""
     if status != OK:
         raise BY_STATUS.get(status, CsError)(call, status)

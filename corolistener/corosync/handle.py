@@ -48,7 +48,7 @@ class Library:
     def failed(self, kind: type[BaseException], failure: BaseException, traceback: TracebackType) -> None:
         """Save a callback's exception until dispatch() has returned from C. Exceptions must not propagate through C frames.
 
-        The inbox is looked up by the callback's first argument, so every callback must name that argument `handle`.
+        The event buffer is found through the callback's first argument, so every callback must name that argument `handle`.
         """
         self.inboxes[traceback.tb_frame.f_locals["handle"]].failure = failure
 
@@ -58,14 +58,14 @@ class Handle:
 
     All calls except dispatch() wait for corosync's answer. If the corosync process is suspended, they wait without a timeout. A
     failed call raises the CsError subclass for its status code; TryAgain is not retried here. When corosync has ended, fileno()
-    becomes readable and every call raises LibraryUnavailable. Then close the handle and open a new one. Values that were not
+    becomes readable and every call raises LibraryUnavailable. Then close the handle and open a new one. Events that were not
     dispatched are lost. After close() every call raises BadHandle.
 
     Several threads may call one handle: their calls run one after the other, because libqb does not lock its request queue. Two
-    requests at the same time would overwrite each other there, and corosync aborts when it reads the result (seen on 3.1.7:
-    "message_handler_req_lib_cpg_mcast: Assertion `result == 0' failed"). dispatch() reads another queue and does not wait for
-    these calls. Only one thread may dispatch. dispatch() needs 1 MiB of C stack for a message: call it from the main thread, or
-    from a thread with a stack that is large enough.
+    requests at the same time would overwrite each other in that queue, and corosync aborts when it reads the result (seen on
+    3.1.7: "message_handler_req_lib_cpg_mcast: Assertion `result == 0' failed"). dispatch() reads another queue and does not
+    wait for these calls. Only one thread may dispatch. dispatch() needs 1 MiB of C stack for a message: call it from the main
+    thread, or from a thread with a stack that is large enough.
     """
 
     def __init__(self, library: Library, handle: int) -> None:
@@ -82,13 +82,13 @@ class Handle:
         self._fd = fd[0]
 
     def fileno(self) -> int:
-        """The descriptor that is readable when dispatch() has work. The handle owns it: do not close it."""
+        """Return the file descriptor that is readable when dispatch() has work. The caller must not close this descriptor."""
         if not self._handle:
             raise BadHandle("fileno")
         return self._fd
 
     def close(self) -> None:
-        """Close the connection. Never raises, even if it is already closed or corosync has ended."""
+        """Close the connection. Never raises, even if the connection is already closed or corosync has ended."""
         handle, self._handle = self._handle, 0
         if handle:
             self._alone(self._library.finalize, handle)  # the status is ignored: it only shows whether corosync was running

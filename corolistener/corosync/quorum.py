@@ -1,6 +1,6 @@
 """Membership and quorum as corosync itself sees them (libquorum, model V1).
 
-`corolistener -l` imports this module if no daemon runs, and must start fast. So the module avoids the slow import of typing.
+`corolistener -l` must start fast, and it imports this module if no daemon runs. So the module avoids the slow import of typing.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ class Type(IntEnum):
 if TYPE_CHECKING:
 
     class QuorumChanged(NamedTuple):
-        """Whether the partition with the id `ring` is quorate, and its nodes."""
+        """An event that reports the nodes of the partition with the id `ring`, and whether that partition is quorate."""
 
         quorate: bool
         ring: RingId
         nodes: tuple[int, ...]
 
     class NodelistChanged(NamedTuple):
-        """The nodes of the new `ring`, and the difference from the previous ring."""
+        """An event that lists the nodes of the new `ring`, and the nodes that joined or left since the previous ring."""
 
         ring: RingId
         members: tuple[int, ...]

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from typing import NamedTuple
 
     class RingId(NamedTuple):
-        """The unique id of one membership: the node id of its representative, and a sequence that only increases."""
+        """The unique id of one membership: the node id of its representative, and a sequence number that only increases."""
 
         node: int
         seq: int

@@ -70,7 +70,7 @@ class Node(NamedTuple):
 
 
 class StatesChanged(NamedTuple):
-    """Whether this node is quorate, and all nodes that votequorum knows, including non-members and the quorum device."""
+    """An event with this node's quorum state and all known nodes, including non-members and the quorum device."""
 
     quorate: bool
     nodes: tuple[Node, ...]
@@ -138,7 +138,8 @@ class VoteQuorum(Handle):
     def setexpected(self, votes: int) -> None:
         """Set the expected votes of the cluster, on all nodes.
 
-        Raises InvalidParam if `votes` is less than the present votes, or so high that quorum would be lost.
+        Raises InvalidParam if `votes` is less than the total votes of the current members, or so high that quorum would be
+        lost.
         """
         self._call(lib.votequorum_setexpected, votes)
 
@@ -173,7 +174,7 @@ class VoteQuorum(Handle):
         self._call(lib.votequorum_qdevice_update, _device(call, name), _device(call, new_name))
 
     def qdevice_poll(self, name: str, cast_vote: bool, ring: RingId) -> None:
-        """Report that the device is alive, and whether it votes. Must be repeated within `quorum.device.timeout` ms.
+        """Report that the device is alive, and whether it votes. The call must be repeated within `quorum.device.timeout` ms.
 
         Raises MessageError if `ring` is not the ring id of the latest NodelistChanged, InvalidParam if `name` is wrong, and
         NotExist if no device is registered.
@@ -182,7 +183,10 @@ class VoteQuorum(Handle):
         self._call(lib.votequorum_qdevice_poll, _device("votequorum_qdevice_poll", name), cast_vote, ring_id[0])
 
     def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """Set whether the quorum device's vote alone may keep this partition quorate. Raises as qdevice_update() does."""
+        """Set whether the quorum device's vote alone may keep this partition quorate.
+
+        Raises InvalidParam if `name` is wrong, NotExist if no device is registered.
+        """
         self._call(lib.votequorum_qdevice_master_wins, _device("votequorum_qdevice_master_wins", name), allow)
 
 

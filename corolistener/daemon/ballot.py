@@ -25,7 +25,7 @@ class Ballot:
         sessions.on_close.append(self._answered)
 
     async def hold(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
-        """Ask all voters and return their vetoes. The first veto ends the vote, unless the shutdown is `forced`."""
+        """Ask all voters about a shutdown, and return their vetoes. The first veto ends the vote unless `forced` is True."""
         self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
         self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.voters(), []
         try:
@@ -43,7 +43,7 @@ class Ballot:
             self._question, self._awaited = {}, []
 
     def cancel(self, reason: str) -> None:
-        """Notify subscribers that the shutdown is cancelled. corosync sends no such notice to its own shutdown trackers."""
+        """Notify subscribers that the shutdown is cancelled. corosync itself does not notify its clients of a cancellation."""
         self._sessions.publish({"event": "SHUTDOWN_CANCELLED", "reason": reason})
 
     def _subscribed(self, session: Session) -> None:

@@ -77,9 +77,9 @@ class Barriers:
             self._send(outcome)
 
     def changed(self, old: Outlook, new: Outlook) -> None:
-        """Fail the waiting barrier requests if corosync or a member is lost, or if this node is disallowed.
+        """Fail the waiting barrier requests if corosync or a member is lost, or if this node is quarantined.
 
-        Watching the CPG group is not enough, because a daemon that hangs or is disallowed stays in the group.
+        Watching the CPG group is not enough, because a daemon that hangs or is quarantined stays in the group.
         """
         lost = (set(old.members) - set(new.members)) & self._ring.table.members
         for reached, _ in self._waiting.values():

@@ -48,7 +48,7 @@ NOTE_S = 10.0
 next line shows the count."""
 SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
 SHARED = ("status", "vms", "plan")
-"""Verbs whose answers are cached for SNAPSHOT_S seconds and shared between all unprivileged clients."""
+"""The request types whose answers are cached for SNAPSHOT_S seconds and shared between all unprivileged clients."""
 
 
 class Client(Protocol):
@@ -84,7 +84,7 @@ class Budget:
         """Reference counts: maps the id() of each unsent bytes object to the number of output queues that contain the
         object."""
         self._told: dict[str, tuple[float, int]] = {}
-        """For each code: the time of its last log line, and how often the code has occurred since then."""
+        """For each log code: the time of its last log line, and how often the code has occurred since then."""
 
     def note(self, code: str, fields: dict[str, str]) -> None:
         """Write to the log, at most once every NOTE_S seconds for each code."""
@@ -130,8 +130,7 @@ class Budget:
         self.held += sign * (PIECE_COST + (0 if before and after else len(data)))
 
     def check(self, client: Client, behind: bool) -> None:
-        """Record whether a client has buffered data, then disconnect the slowest clients until the total is within the
-        limit."""
+        """Record whether a client has buffered data. While all buffers together exceed the limit, drop the slowest client."""
         if behind:
             self._behind[client] = None
         else:
@@ -153,7 +152,7 @@ class Snapshots:
         self._kept: dict[tuple[str, str], tuple[float, bytes]] = {}
 
     async def answer(self, verb: str, args: Frame, make: Callable[[], Awaitable[Frame]]) -> bytes:
-        """Return the result of `make` as JSON, from the cache if possible. Raises the exceptions of `make`."""
+        """Return the result of `make` as JSON, from the cache if possible. Exceptions from `make` reach the caller."""
         key, now = (verb, json.dumps(args, sort_keys=True)), time.monotonic()
         self._kept = {each: kept for each, kept in self._kept.items() if now < kept[0] + SNAPSHOT_S}
         if key in self._kept:

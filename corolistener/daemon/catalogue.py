@@ -1,6 +1,8 @@
 """The catalogue of log lines: the severity, meaning, remedy and fields of each code.
 
-The severity of a line, docs/log.md and the manual page corolistener-log(7) all come from here (daemon/log_pages)."""
+The severity of a line, docs/log.md and the manual page corolistener-log(7) are all derived from this catalogue
+(daemon/log_pages).
+"""
 
 from corolistener.daemon.catalogue_clients import CLIENTS
 from corolistener.daemon.catalogue_cman import CMAN

@@ -1,4 +1,4 @@
-"""The log lines about VMs, for daemon/catalogue."""
+"""The log catalogue entries (daemon/catalogue) for VMs."""
 
 from corolistener.daemon.catalogue_entry import ERROR, INFO, WARNING, Entry
 

@@ -1,7 +1,7 @@
 """Records data that is not in the log: the core's actions, the state of nodes and VMs, and the start and end of incidents.
 
-These entries have the severity DEBUG, so they go only to the event store. During a step of the core, this module only collects
-data. The entries are written later, so that writing does not delay a takeover.
+The recorded entries have the severity DEBUG, so they go only to the event store. During a step of the core, this module only
+collects data. The entries are written later, so that writing does not delay a takeover.
 
 An incident begins when a node is lost, or when this node loses its lease. The incident id is the epoch of the last primary view
 before the loss. All members of that view have the same epoch, so both sides of a partition choose the same id without
@@ -34,7 +34,7 @@ FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
 
 
 class Write(Protocol):
-    """A callback that writes a history entry, stamped with the time `instant` (ms since boot) and the id of the ring."""
+    """A callback that writes a history entry. It receives the entry's time `instant` (ms since boot) and the ring id."""
 
     def __call__(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None: ...
 
@@ -74,7 +74,7 @@ class Incident:
 class Chronicle:
     """Records the history of one core.
 
-    - `status`: a callback that returns the answer to the `status` request.
+    - `status`: a callback that returns the daemon's current status.
     - `now`: a callback that returns the ms since boot.
     """
 
@@ -87,8 +87,7 @@ class Chronicle:
         self._loss: Loss | None = None
         self._incident: Incident | None = None
         self._answers: dict[object, int] = {}
-        """Hash of the last recorded state of each VM, each node and the cluster. The key is the VM name, the node id or
-        None."""
+        """Hashes of the last recorded states. The key is the name for a VM, the id for a node, and None for the cluster."""
 
     def stepped(self, step: Entry) -> bool:
         """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
@@ -183,7 +182,7 @@ class Chronicle:
             self._say(code, **fields, answer=text)
 
     def _back(self, name: str, node: object, state: str, status: Frame) -> None:
-        """Remove a VM from the list of VMs that the incident is waiting for.
+        """Remove a VM from the incident's list of VMs that have not recovered yet.
 
         The recovery is recorded only if this node was never cut off, because otherwise the time of recovery is unknown.
         """
@@ -195,8 +194,8 @@ class Chronicle:
     def _end(self, known: set[Any]) -> None:
         """Close the incident if all affected VMs are running again and there is a master.
 
-        The master also waits until its takeover is complete. Slaves skip that check, because they cannot see the master's
-        phase.
+        On the master, the incident also stays open until the takeover is complete. Slaves skip that check, because they cannot
+        see the progress of the takeover.
         """
         if (incident := self._incident) is None:
             return

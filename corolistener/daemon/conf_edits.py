@@ -1,7 +1,7 @@
 """Reports manual edits of corosync.conf. Such an edit exists only on this node and is not in effect.
 
-This module never distributes an edit: operators use `config push` to change the file on all nodes. When another node changes
-corosync.conf, the edited file is replaced, and a backup is kept in the same directory.
+This module never distributes an edit: operators use `config push` to change the file on all nodes. When the cluster installs a
+new corosync.conf, the edited file is replaced, and a backup is kept in the same directory.
 """
 
 import asyncio
@@ -23,10 +23,10 @@ SETTLE_S = 0.1
 
 
 async def read(node: Node, path: str) -> Cluster:
-    """Read corosync.conf and return the facts that the core needs.
+    """Read corosync.conf and return the cluster configuration for the core.
 
-    If the file was edited by hand, log a warning and return the core's current facts instead. If a new version is installed
-    during the read, read the file again.
+    If the file was edited by hand, log a warning and return the configuration that the core already uses instead. If a new
+    version is installed during the read, read the file again.
     """
     files = node.core.files
     while True:
@@ -48,7 +48,7 @@ async def read(node: Node, path: str) -> Cluster:
 async def watch(node: Node) -> None:
     """Watch corosync.conf until cancelled.
 
-    Logs a manual edit within a second, logs when an edited file is replaced, and saves rollbacks to disk.
+    Logs a manual edit within a second, logs when an edited file is replaced, and records each rollback on disk.
     """
     file = node.config_file
     file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
@@ -70,7 +70,8 @@ async def watch(node: Node) -> None:
 async def _look(node: Node) -> None:
     """Check whether corosync.conf was edited by hand.
 
-    If the file is the expected version, cache its content. Otherwise, save the cached content to disk, and log the edit.
+    If the file is the expected version, cache its content. Otherwise, save a copy of the cached, unedited content, and log the
+    edit.
     """
     versions, files = node.config_file.versions, node.core.files
     with contextlib.suppress(ConfigError):
@@ -87,7 +88,7 @@ async def _look(node: Node) -> None:
 
 
 async def _record_rollback(node: Node) -> None:
-    """Save the last rollback of corosync.conf to disk, because the core keeps only the latest rollback, and only in memory."""
+    """Record the last rollback of corosync.conf on disk, because the core's record is lost when the daemon exits."""
     file, last = node.config_file, node.status().rolled_back
     if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
         return

@@ -22,7 +22,7 @@ from corolistener.wire.control.arguments import one_line
 from corolistener.wire.control.frames import LENGTH, QUEUED, Decoder, FrameError, answer_of, encode, request_of
 
 REQUESTS = 16
-"""Maximum unanswered requests of one connection; further ones are answered with `busy`."""
+"""Maximum number of unanswered requests per connection. Further requests are refused with the error `busy`."""
 READ = 64 * 1024
 TURN_S = 0.001
 """Maximum seconds that a connection spends reading port messages in one time slice. Reading a request ends the slice early."""
@@ -222,7 +222,7 @@ class Connection:
         self._budget.count(piece.data, sign)
 
     def _flush(self) -> None:
-        """Write to the socket once. If data is left, writing continues when the socket is writable again."""
+        """Make one write to the socket. Any remaining data is written when the socket is writable again."""
         if self._blocked or not self._unsent:
             return
         pieces = [memoryview(piece.data) for piece in islice(self._unsent, PIECES)]
@@ -231,7 +231,8 @@ class Connection:
             self._offset += self._socket.sendmsg(pieces, (), socket.MSG_NOSIGNAL)
         except BlockingIOError:
             pass
-        except OSError:  # the client has disconnected; keep reading, because its last messages may still be in the socket
+        # The client has disconnected; keep reading, because the client's last messages may still be in the socket.
+        except OSError:
             self._gone, self._offset = True, self._unsent_bytes
         while self._unsent and self._offset >= len(self._unsent[0].data):
             self._offset -= len(self._unsent[0].data)
@@ -249,7 +250,7 @@ class Connection:
         self._wake()
 
     def _watch_pace(self, events: int) -> None:
-        """Warn the client when its unread output exceeds half of the limit, and disconnect the client above the limit."""
+        """Warn the client when its unread output exceeds half of the limit. Disconnect the client at the full limit."""
         if self._blocked:
             self._ignored += events
         used = max(self._ignored / QUEUED, self._unsent_bytes / self._budget.limits.unread)
@@ -262,7 +263,10 @@ class Connection:
             self._account()
 
     def _tell_slow(self, final: bool) -> int:
-        """Queue a SLOW event right after the frame that is being written. Return the event's index in the queue."""
+        """Warn the client that it reads too slowly, and return the index of this SLOW event in the queue.
+
+        The event is queued right after the frame that is being written.
+        """
         piece = _Piece(encode({"event": "SLOW", "final": final}))
         place = next((at + 1 for at, each in enumerate(self._unsent) if each.last), 0)
         self._unsent.insert(place, piece)

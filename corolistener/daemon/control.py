@@ -1,7 +1,7 @@
 """The server for the two control sockets in the run directory. It enforces permissions and limits.
 
-The server makes no decisions. Each request goes to the module that has registered the request's verb, or otherwise to the
-`Handler`. A misbehaving client can break only its own connection.
+The server makes no decisions. Each request goes to the module that has registered the request's verb, or to the `Handler` if no
+module has registered that verb. A misbehaving client can break only its own connection.
 """
 
 import asyncio
@@ -38,22 +38,22 @@ ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
 """
 OWN_DESCRIPTORS = 1024
 """The lowest file descriptor number for connections to the client socket. Lower numbers are reserved for the daemon. This
-prevents clients from using up the descriptors that the ledger needs. It also leaves low numbers for libraries that use
-select()."""
+prevents clients from using up the descriptors that are needed to write the ledger. The reservation also leaves low numbers for
+libraries that use select()."""
 NOT_LOGGED = ("quorum-device", "quorum-device-poll")
 """Admin requests that are not logged, because a program repeats them every few seconds."""
 FULL = encode({"id": None, "error": {"code": "full", "text": "too many connections; `corolistener services` lists them"}})
 PEERCRED = struct.Struct("iII")
 PRIVATE = ".control"
-"""A staging directory that only root can enter. Each socket is created there and moved into place after its owner and mode are
-set, so that no client can connect too early."""
+"""A staging directory that only root can enter. Each socket is created there, and gets its owner and mode before it is moved
+into place. So no client can connect before the permissions are set."""
 
 
 class Handler(Protocol):
     """Answers the requests of clients.
 
-    - `request` handles all permitted requests that no module has registered, except `status`. The method rejects a request by
-      raising CorolistenerError, and is cancelled when the client disconnects.
+    - `request` handles each permitted request that has no registered handler and is not a status request. The method rejects a
+      request by raising CorolistenerError. The method is cancelled when the client disconnects.
     - `note` writes to the log.
     """
 
@@ -181,7 +181,7 @@ class ControlServer:
         await asyncio.sleep(0)
 
     async def _answer(self, request: Request) -> bytes:
-        """Return the JSON of the answer. Raises RequestRefused, and the exceptions of `Handler.request`."""
+        """Handle a request and return the answer as JSON. Raises RequestRefused, or any exception from `Handler.request`."""
         verb, peer = request.verb, request.session.peer
         if verb not in VERBS:
             raise RequestRefused("unknown-verb", f"this daemon does not know {shown(verb)}")
@@ -218,7 +218,7 @@ def _allow_descriptors() -> int:
 
 
 def somebody_listens(path: Path) -> bool:
-    """Whether a process accepts connections at this socket file."""
+    """Return whether a process accepts connections at this socket file."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)
         try:
@@ -231,7 +231,7 @@ def somebody_listens(path: Path) -> bool:
 
 
 def group_id(group: str) -> int | None:
-    """Return the id of a group, None for "". Raises ConfigError if there is no such group."""
+    """Return the id of a Unix group, or None if the name is empty. Raises ConfigError if there is no such group."""
     try:
         return grp.getgrnam(group).gr_gid if group else None
     except KeyError:

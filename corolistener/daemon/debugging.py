@@ -50,7 +50,7 @@ class Debugging:
     async def _trace(self) -> None:
         """Log each step of the core that did more than send a heartbeat or feed the watchdog.
 
-        The steps are read from the journal afterwards, so logging never delays a step.
+        The steps are read later from the core's in-memory journal, so logging never delays a step.
         """
         pump = self._node.pump
         seen = pump.steps

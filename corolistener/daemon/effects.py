@@ -15,7 +15,10 @@ Perform = Callable[[Any], Awaitable[Outcome]]
 
 
 class AsyncEffect:
-    """Runs the actions of one lane as asyncio tasks. The callback `kick` runs the pump after an outcome has been posted."""
+    """Runs the actions of one lane as asyncio tasks.
+
+    The callback `kick` is called after each outcome, so that the core processes the outcome.
+    """
 
     def __init__(self, perform: Perform, kick: Callable[[], None], log: Log) -> None:
         self._perform, self._kick, self._log = perform, kick, log

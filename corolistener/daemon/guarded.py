@@ -1,8 +1,8 @@
 """Maintains the list of managed VMs for the libvirt hook, and detects whether libvirt calls the hook.
 
-The list contains names, UUIDs and writable disks (effects/managed_list). The hook checks the list before it asks the daemon
-whether a VM may start. So every VM start by this daemon must cause a request from the hook. If no request arrives, the hook is
-not installed, or libvirtd has not detected the hook yet.
+The list contains names, UUIDs and writable disks (effects/managed_list). The hook checks the list before asking the daemon
+whether a VM may start. So whenever this daemon starts a VM, a request from the hook is expected. If no request arrives, the
+hook is not installed, or libvirtd has not detected the hook yet.
 """
 
 import asyncio
@@ -35,8 +35,8 @@ class Guarded:
 
     def __init__(self, state: Path, text: Callable[[VmName, str], bytes], log: Log) -> None:
         self.silent: bool | None = None
-        """True if the daemon's last VM start caused no request from the libvirt hook. None until the daemon has started a
-        VM."""
+        """True if the libvirt hook did not contact the daemon when the daemon last started a VM. None before the first
+        start."""
         self._state, self._text, self._log = state, text, log
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
@@ -92,7 +92,7 @@ class Guarded:
     def _read(self, name: VmName, definition: str) -> tuple[str, ...] | None:
         """Return the VM's writable disks, or None if the VM's definition cannot be read.
 
-        A definition can be missing temporarily, because it may reach this node later than the VM's ledger row.
+        A definition can be missing temporarily, because the VM's ledger entry may reach this node before the definition does.
         """
         try:
             return writable(self._text(name, definition)) if definition else ()
@@ -112,7 +112,7 @@ class Guarded:
             self._wanted = None
 
     def watching(self, perform: Perform) -> Perform:
-        """Wrap `perform` with a check that logs once if a VM starts without a request from libvirt's hook."""
+        """Wrap `perform`, so that a log line is written once if a VM starts and libvirt's hook does not contact the daemon."""
 
         async def watched(action: TicketedAction) -> Outcome:
             if not isinstance(action, StartVm) or action.vm.name not in self._written:

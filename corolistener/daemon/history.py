@@ -19,7 +19,7 @@ from corolistener.engine.pump import Pump
 from corolistener.ids import NodeId
 
 CLOSE_S = 1.0
-"""Seconds that a stopping daemon waits for the disk. This time is short, because a restart must take less than restart_ms."""
+"""Seconds that a stopping daemon waits for pending disk writes. Short, because a restart must take less than restart_ms."""
 AFTER_S = 0.1
 """Delay in seconds before the history of a core step is written. The delay lets a new master take the cloud IP first."""
 REST = 20
@@ -29,7 +29,7 @@ INTAKE = "events"
 
 
 class History:
-    """Records the events of this daemon. They are queued in memory until `start` is called."""
+    """Records the events of this daemon. The events are queued in memory until `start` is called."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
         place, store = settings.events(), settings.store
@@ -38,14 +38,14 @@ class History:
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)
         log.keep = self._keep
-        self._words.tell()  # log the stored reason for a reset now, before a new reason overwrites it
+        self._words.tell()  # log the stored reason for the last node reset before a new reason overwrites it
 
     def start(self) -> None:
         if self._recorder is not None:
             self._recorder.start()
 
     async def follow(self, pump: Pump, status: Callable[[], Frame]) -> None:
-        """Record the core's actions and state changes until cancelled. `status` returns the answer to the request `status`."""
+        """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
         chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
 
         def stepped(step: Entry) -> None:

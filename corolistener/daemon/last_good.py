@@ -61,8 +61,8 @@ def daemons_directory(path: str | None) -> str | None:
     """Return the daemon's run directory without loading the settings file `path`. Return None if the directory is unknown.
 
     Ordinary users may be unable to read the settings file, because it can contain passwords. The directory is taken from the
-    last valid settings, or else extracted from the file. If both fail and `path` is the default settings file, the default run
-    directory is assumed.
+    last valid settings, or else extracted from the file. If neither source is available and `path` is the default settings
+    file, the default run directory is assumed.
     """
     kept = _kept(path)
     usual = Paths().run if path in (None, PATH) else None

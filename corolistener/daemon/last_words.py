@@ -16,8 +16,8 @@ DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.
 code is stored as the reason."""
 LINES, LINE_MOST = 8, 300
 RECENT_MS = 60_000
-"""A time window in ms. When the reason for a possible reset is stored, the warnings from this window before it are stored too,
-because they may show the cause."""
+"""When the reason for a possible reset is stored, the warnings of the preceding RECENT_MS milliseconds are stored too, because
+they may show the cause."""
 
 
 class LastWords:
@@ -34,7 +34,7 @@ class LastWords:
         self._incident = ""
 
     def tell(self) -> None:
-        """Log the reset reason that was stored before the last reboot, and then delete it.
+        """Log the reset reason that was stored before the last reboot, and then delete the stored reason.
 
         A reason from the current boot stays on disk, because the reset can still happen.
         """

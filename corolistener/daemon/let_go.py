@@ -1,7 +1,7 @@
 """`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety.md, rule 4).
 
 systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
-over. The command needs no settings, because the daemon has recorded its duties in a file (effects/held).
+over. The command needs no settings, because the daemon has recorded in a file what must be released (effects/held).
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class Programs:
 
 
 def run(path: str | None, after_stop: bool) -> int:
-    """Run `let-go`. Return the exit status 1 if a duty could not be released, and 0 otherwise."""
+    """Run `let-go`. Return the exit status 1 if the cloud IP, a lock or the service could not be released, and 0 otherwise."""
     directory = last_good.run_directory(path)
     held = left(directory)
     if held is None:
@@ -70,8 +70,8 @@ def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], t
     - `waiting`: systemd's pending jobs, by unit.
     - `took_over`: the invocation id of the last daemon process that recorded its duties.
 
-    A later process may exit before it records its duties. If that process failed, it is the second failure in a row, so the
-    next start would probably fail too. If that process was stopped, systemd starts no new process.
+    A daemon process may exit before it has recorded its duties. If such a process failed, this counts as the second failure in
+    a row, so the next start would probably fail too. If such a process was stopped, systemd starts no new process.
     """
     job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"
@@ -96,7 +96,7 @@ def jobs() -> dict[str, str]:
 
 
 def let_go(directory: str) -> bool:
-    """Release all duties that the daemon recorded in the run directory `directory`, and notify the other nodes.
+    """Release the cloud IP, locks and service that are recorded in the run directory `directory`. Notify the other nodes.
 
     Returns True if nothing is held any more.
     """
@@ -111,8 +111,10 @@ def let_go(directory: str) -> bool:
 
 
 async def _everything(held: Held) -> bool:
-    """Release the service, the locks and the cloud IP. The service has the same stop timeout as when a daemon loses its
-    lease."""
+    """Release the service, the locks and the cloud IP.
+
+    The timeout for stopping the service is the same as after the loss of a lease.
+    """
     found = await asyncio.gather(_service(held), _locks(held), _address(held), return_exceptions=True)
     for each in found:
         if isinstance(each, BaseException):
@@ -167,7 +169,7 @@ def _ended(what: str, outcome: Outcome) -> bool:
 
 
 def _tell_others() -> None:
-    """Announce that this node has released its duties, so that the other nodes need not wait for a proof.
+    """Announce that this node has released the cloud IP, locks and service, so that the others need not wait for a proof.
 
     Nothing is sent if corosync is down or if a daemon is running on this node.
     """

@@ -1,8 +1,8 @@
 """Monitors corosync's links: between this node and its peers, and among the peers.
 
-A connected link shows that a node is alive. This matters while the core waits for the node, and after a fence agent has
-reported the node as "off". The links among the peers reveal partial connectivity: two nodes cannot reach each other, but both
-reach a third node. corosync cannot form a stable ring in that case (core/membership/connectivity).
+A connected link shows that a node is alive. The core needs this information while it waits for a lost node. The information is
+also used to verify that a fenced node is really off. The links among the peers reveal partial connectivity: two nodes cannot
+reach each other, but both reach a third node. corosync cannot form a stable ring in that case (core/membership/connectivity).
 """
 
 import asyncio
@@ -19,8 +19,7 @@ from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 
 BUSY_S, AGAIN_S = 1.0, 0.01
-"""BUSY_S is the total time for retrying a request while corosync is busy. AGAIN_S is the pause between two attempts. Both
-are in seconds."""
+"""BUSY_S: the total seconds for retrying a request while corosync is busy. AGAIN_S: the seconds between two attempts."""
 LOOK_S = 1.0
 PREFIX = "stats.knet.node"
 
@@ -57,7 +56,7 @@ async def linked(node: NodeId) -> bool:
 
 
 class Links:
-    """Polls the link state of the nodes that the core is waiting for, every LOOK_S seconds, and reports changes.
+    """Every LOOK_S seconds, polls the links to the nodes that the core is waiting for, and reports changes.
 
     - `awaited`: returns the nodes that the core is waiting for.
     - `observe`: is called with a `Linked` event after each change.

@@ -4,7 +4,7 @@ import json
 import re
 
 NODES = frozenset(("node", "nodes", "members", "former", "belongs", "was", "by", "lost"))
-"""The log fields that contain node ids. In entries about VMs, the field `to` also contains a node id."""
+"""The log fields that contain node ids. The field `to` contains a node id only in entries about VMs."""
 
 _PLAIN = re.compile(r"[!#-<>-\[\]-~]+")
 

@@ -56,14 +56,15 @@ FIXED = ("paths", "locks", "control", "vms", "store")
 def run(path: str | None = None, watchdog: Device | None = None) -> int:
     """Run the daemon until it exits, and return the exit status. `watchdog` overrides the configured watchdog device.
 
-    If the settings or corosync.conf cannot be used, releases the duties of the previous process, and raises ConfigError.
+    If the settings or corosync.conf cannot be used, the function releases what the previous daemon process held (cloud IP,
+    locks, service), and raises ConfigError.
     """
     early: list[bool] = []
     with contextlib.suppress(ValueError):  # only the main thread can set signal handlers
         for number in (signal.SIGHUP, signal.SIGUSR1):
             # Ignore these signals until the event loop handles them, so that logrotate cannot kill a starting daemon.
             signal.signal(number, lambda *_: None)
-        # Defer SIGTERM, because the node may hold duties that must be released before the daemon exits.
+        # Defer SIGTERM, because the node may have to release the cloud IP, locks and service before the daemon exits.
         signal.signal(signal.SIGTERM, lambda *_: early.append(True))
     kept = take_kept((WATCHDOG,))
     try:
@@ -89,7 +90,8 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
         return asyncio.run(_live(path, settings, me, cluster, log, history, device, kept, wrong, early))
     except ConfigError as error:
         log.say("ended", why=error)
-        let_go.let_go(settings.paths.run)  # release the duties, because systemd does not restart the daemon after a ConfigError
+        # Release the cloud IP, locks and service, because systemd does not restart the daemon after a ConfigError.
+        let_go.let_go(settings.paths.run)
         raise
     except CorolistenerError as error:
         log.say("ended", why=error)
@@ -140,7 +142,8 @@ async def _live(
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
     history.start()
-    # Save the settings only now: the watchdog is already armed, so a slow disk must not delay getting the lease.
+    # Save the settings after the connection task has started: the watchdog is already armed, so a slow disk must not delay
+    # getting the lease.
     if wrong is None:
         await asyncio.to_thread(_keep_settings, settings, path, log)
     notifier.ready()
@@ -205,7 +208,7 @@ async def _survey(node: Node) -> None:
 
 
 async def _remind(node: Node) -> None:
-    """Report unusable settings every REMIND_S until they are corrected."""
+    """Log the error in the settings file every REMIND_S seconds until the file is corrected."""
     while True:
         if node.unusable:
             node.log.say("settings-unusable", why=node.unusable, using="the last good ones")
@@ -218,7 +221,7 @@ def _go_before_others(log: Log) -> None:
 
     Heartbeats, watchdog feeds and takeovers must be on time even when VMs keep every processor busy.
     """
-    # The objects created so far live as long as the daemon. Freeze them, so that the garbage collector does not spend time
+    # The objects created so far live as long as the daemon. Exclude them from garbage collection, so that no time is spent
     # scanning them during a takeover.
     gc.collect()
     gc.freeze()
@@ -230,7 +233,7 @@ def _go_before_others(log: Log) -> None:
 
 
 def _unexpected(node: Node, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an exception that no other code has handled. The core and the background tasks have handlers in `Node`."""
+    """Log an exception that no other code has handled. `Node` handles those of the core and of background tasks."""
     error = context.get("exception")
     trace = "".join(traceback.format_exception(error)) if isinstance(error, BaseException) else ""
     node.log.say("bug", action="loop", why=context.get("message", ""), trace=trace)
@@ -294,7 +297,8 @@ async def _listen(server: PullServer, settings: Settings, node: Node) -> None:
 class _Shell:
     """Handles the daemon's signals.
 
-    `kept` is True if the process exits without releasing its duties, because the next daemon process takes them over.
+    `kept` is True if the process exits without releasing the cloud IP, locks and service, because the next daemon process takes
+    them over.
     """
 
     def __init__(self, path: str | None, node: Node, operators: Operators, shutdown: Shutdown) -> None:
@@ -304,7 +308,7 @@ class _Shell:
         self._reloading: asyncio.Task[None] | None = None
 
     def catch_signals(self, early: Sequence[bool] = ()) -> None:
-        """Install the signal handlers in the event loop. `early` is non-empty if SIGTERM already arrived during startup."""
+        """Install the signal handlers in the event loop. `early` is non-empty if SIGTERM arrived during startup."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self.terminate)
@@ -318,14 +322,15 @@ class _Shell:
         asyncio.get_running_loop().create_task(self._end())
 
     async def _end(self) -> None:
-        """Leave the cluster gracefully. If the daemon is being restarted, just exit, because the next process takes over."""
+        """Leave the cluster gracefully. If the daemon is being restarted, exit without leaving: the next process takes over."""
         if self._operators.prepared.is_set() or await asyncio.to_thread(restart_job):
             self.kept = True
             self._node.left.set()
         elif self._node.pump.broken is not None:
-            self._node.left.set()  # a broken node has released everything, and cannot leave gracefully
+            self._node.left.set()  # after an internal error, the node has released everything and cannot leave gracefully
         elif self._shutdown.departing:
-            # The node is already leaving, and waits for its VMs. Ignore the first signal; a second signal aborts the wait.
+            # The node is already leaving, and waits until its VMs are gone. Ignore the first signal; a second signal aborts the
+            # wait.
             self._shutdown.departing = False
         else:
             self._node.take([LeaveAsked()])
@@ -335,7 +340,7 @@ class _Shell:
         asyncio.get_running_loop().run_in_executor(None, self._node.log.reopen)
 
     def _hang_up(self) -> None:
-        """Reopen the log, and reload settings and corosync.conf. A signal during a reload causes one more reload."""
+        """Reopen the log, and reload settings and corosync.conf. A signal during a reload triggers a second reload."""
         self._reopen()
         self._again = True
         if self._reloading is None:

@@ -75,8 +75,8 @@ class _Handles:
             for key in (*TIMERS, self._running):
                 self.map.track_add(key)
             self.found, self.runs = self.timers(), self.running()
-            """corosync's timers and running configuration. Both are read before joining the CPG group, because they are needed
-            for the first messages."""
+            """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
+            them to handle the group's first messages."""
             self.votes.trackstart(current=False)
             self.quorum.trackstart()
             self.group.join(GROUP)
@@ -169,7 +169,10 @@ class Membership:
         self._connections = 0
 
     async def keep_connected(self) -> None:
-        """Keep the connection to corosync open until cancelled. After retire(), only report the members of the CPG group."""
+        """Keep the connection to corosync open until cancelled.
+
+        After retire() has been called, this method only polls and reports the members of the CPG group.
+        """
         failures, told = 0, ""
         while not self._retired:
             try:
@@ -191,8 +194,10 @@ class Membership:
             await asyncio.sleep(ASK_S)
 
     def _failing(self) -> Callable[[Exception], None]:
-        """Return a thread-safe error callback for the sender thread of the next connection. The callback closes that
-        connection."""
+        """Return a thread-safe callback that closes the connection that is about to be opened.
+
+        The sender thread of that connection calls the callback after an error.
+        """
         loop = asyncio.get_running_loop()
         number = self._connections = self._connections + 1
 
@@ -353,10 +358,10 @@ class Membership:
             self._gone.set()
 
     async def reload(self, version: int, names: Sequence[str]) -> None:
-        """Make corosync reload its configuration on all nodes, and retry until the local corosync runs `version`.
+        """Make corosync reload its configuration on all nodes, and retry until the local corosync uses `version`.
 
-        Does nothing if all nodes already run `version`. Raises CsError if a call to corosync fails. Raises EffectError on
-        timeout, or if a host name in `names` cannot be resolved.
+        Does nothing if all nodes already use that configuration version. Raises CsError if a call to corosync fails. Raises
+        EffectError on timeout, or if a host name in `names` cannot be resolved.
         """
         await asyncio.to_thread(_reload, version, names)
 
@@ -364,7 +369,7 @@ class Membership:
         """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
             await asyncio.to_thread(_renumber, old, new)
-            # Report corosync's new version number now, because the core must receive it before the new corosync.conf.
+            # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
             self._tell_running(await asyncio.to_thread(handles.running))
 
     async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
@@ -408,7 +413,8 @@ def set_expected(votes: int) -> None:
 def _expect(votes: int) -> None:
     """Set votequorum's expected votes to `votes`.
 
-    Fails if the action is stale: corosync has meanwhile loaded a corosync.conf with a different number of expected votes.
+    Fails if `votes` is out of date, because corosync has meanwhile loaded a corosync.conf with a different number of expected
+    votes.
     """
     with votequorum.VoteQuorum() as handle:
         if (own := handle.getinfo(0).expected_votes) != votes:
@@ -425,16 +431,16 @@ def _renumber(old: int, new: int) -> None:
 
 
 def _run_by_all(values: cmap.Cmap, version: int) -> bool:
-    """Whether corosync runs this version on every node of the ring."""
+    """Return whether corosync uses this configuration version on every node of the ring."""
     members = [key.removesuffix("status") for key in values.keys("runtime.members.") if key.endswith(".status")]
     return all(values.get(f"{each}config_version") == version for each in members if values.get(f"{each}status") == "joined")
 
 
 def _reload(version: int, names: Sequence[str]) -> None:
-    """Ask corosync to reload its configuration, and retry until it runs `version`.
+    """Ask corosync to reload its configuration, and retry until corosync uses the configuration version `version`.
 
     The running version is the only reliable sign of success. A reload request can be lost during a ring change. Also, if
-    corosync fails to read the file, it reports "in progress" forever. Both problems were seen with corosync 3.1.7.
+    corosync fails to read the file, the reload status stays "in progress" forever. Both problems were seen with corosync 3.1.7.
     """
     until = time.monotonic() + RELOAD_S
     with cfg.Cfg() as handle, cmap.Cmap() as values:

@@ -49,7 +49,8 @@ class Newcomers:
         self._added = set[NodeId]()
         """The nodes that this daemon process has added to the nodelist. A failed `join` may remove only these nodes."""
         self._coming: tuple[NodeId, float] | None = None
-        """The last node that was added, and the time until which the next join waits for this node."""
+        """The last node that was added, and a deadline. Until the deadline, the next join waits for that node to become a
+        member."""
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
         """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.
@@ -73,8 +74,7 @@ class Newcomers:
     async def dismiss(self, node: NodeId, added: bool) -> None:
         """Remove a node from the nodelist if it is listed. Raises RequestRefused, for example if the node may still run VMs.
 
-        If `added` is True, the removal is refused unless `admit` has added the node. This protects nodes that an operator
-        added.
+        If `added` is True, only a node that `admit` has added can be removed. This protects nodes that an operator added.
         """
         if added and node not in self._added:
             raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
@@ -129,7 +129,7 @@ class Newcomers:
             raise RequestRefused("no-file", str(error)) from None
 
     async def _arrived(self) -> None:
-        """Wait until the most recently added node is a member, for at most COMING_S seconds."""
+        """Wait at most COMING_S seconds for the most recently added node to become a member."""
         if self._coming is not None:
             node, end = self._coming
             await until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())
@@ -159,7 +159,7 @@ def versions_differ(newcomer: Newcomer) -> str:
 def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
     """Return an error text if the new machine has the name of another node or the wrong number of links, else "".
 
-    The name matters because corosync finds its own nodelist entry by host name first, and only then by address.
+    The name matters because corosync searches the nodelist for its own host name first, and only then for its addresses.
     """
     names = {newcomer.name, newcomer.name.partition(".")[0]}
     for node in facts.nodes:

@@ -113,10 +113,10 @@ class Node:
         log.nodes = lambda: self.core.files().own.nodes
 
     async def open(self) -> None:
-        """Open the effects, and pass the stored ledger and the duties of the previous daemon process to the core.
+        """Open the effects, and give the core the stored ledger and the duties that the previous daemon process left behind.
 
         Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
-        ledger, because a node must not start with a ledger that it cannot read.
+        ledger, because a node must not start with an unreadable ledger.
         """
         recalled = await self.memory.recall()
         await self.addresses.open()
@@ -133,12 +133,12 @@ class Node:
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
-        self.config = self._config(self.config.me, self.config.cluster)  # rebuild with the properties of the opened watchdog
+        self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *told, found, probed])
         self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
 
     def _needs(self) -> Needs:
-        """Return the directories, device, hooks and unit that this node needs to be master."""
+        """Return the directories, device, hooks and systemd unit that this node needs in order to be master."""
         settings = self.settings
         return Needs(
             directories(settings.locks.directory, settings.paths.state),
@@ -148,7 +148,7 @@ class Node:
         )
 
     def _claim(self) -> None:
-        """Record the duties of this process, including inherited duties, so that `corolistener let-go` can release them."""
+        """Write a file that lists what `corolistener let-go` must release if this process dies, including inherited duties."""
         cloud, settings = self.settings.address, self.settings
         held = Held(
             boot=self.boot,
@@ -177,7 +177,8 @@ class Node:
     async def _service_runs(self) -> bool:
         """Return whether the service is running on this node.
 
-        If the hook fails, return False. Returning True would make the master wait for a slave that has no service at all.
+        If the hook fails, return False. With True, the master could wait for this node to stop a service that does not even
+        exist here.
         """
         try:
             return await self.service.running()
@@ -186,7 +187,7 @@ class Node:
             return False
 
     async def close(self) -> None:
-        """Close the effects. The node keeps its address, locks and service."""
+        """Close the effects. The cloud IP, the locks and the service are not released."""
         if self._timer is not None:
             self._timer.cancel()
         if self._links is not None:
@@ -213,15 +214,15 @@ class Node:
         self.log.stamp = None
 
     def observe(self, event: events.Event) -> None:
-        """Post an event from an effect. The pump runs later, because the effect may be in the middle of an action."""
+        """Post an event from an effect. The event is processed later, because the effect may be in the middle of an action."""
         self.pump.post(event)
         asyncio.get_running_loop().call_soon(self._kick)
 
     def _kick(self) -> None:
         """Run the pump, and set the timer for the pump's next deadline. A nested call does nothing.
 
-        After an error in this method or in the pump, this node stops making decisions and releases its duties. Otherwise the
-        timer might stay unset, and the node would silently keep its duties forever.
+        After an error in this method or in the pump, this node stops making decisions and releases its duties (cloud IP, locks,
+        service). Otherwise the timer might stay unset, and the node would silently keep these duties forever.
         """
         if self._running:
             return
@@ -246,8 +247,10 @@ class Node:
             callback()
 
     def step(self) -> bool:
-        """Run a step of the core, and return True if the step ran. Also return True if the core is broken, because no step is
-        expected then."""
+        """Run a step of the core, and return True if the step ran.
+
+        Also return True if the core has stopped after an internal error, because no step is expected in that state.
+        """
         before = self.pump.steps
         self.take([events.TimePassed()])
         return self.pump.steps > before or self.pump.broken is not None
@@ -284,8 +287,7 @@ class Node:
     # Callbacks that the pump calls (the `Teller` interface in engine/ports)
 
     def note(self, note: Note) -> None:
-        """Write the log entry after NOTES_S seconds, so that the logging thread does not compete for the GIL during a
-        takeover."""
+        """Log the entry with a delay of NOTES_S seconds, so that the logging thread does not take the GIL during a takeover."""
         if not self._notes:
             asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
         moment = self.log.stamp or self._moment()
@@ -360,7 +362,7 @@ class Node:
         self.take([events.Configured(self.config)])
 
     def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
-        """Apply new, valid settings and the facts of the corosync.conf that is on the disk now."""
+        """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
         self.settings = settings
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
         self.probes.needs = self._needs()
@@ -379,7 +381,7 @@ class Node:
     # Information for operators
 
     def status(self) -> Status:
-        """Return the core's status, including any recent rollback of corosync.conf saved by an earlier daemon process."""
+        """Return the core's status. Add any recent rollback of corosync.conf that an earlier daemon process has recorded."""
         status, last = self.core.status(now()), self.config_file.undone
         if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
             return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
@@ -389,7 +391,7 @@ class Node:
         return self.core.reason_not_to_start(name, now(), uuid, sharing)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
-        """Write the journal to a file in the state directory. Passwords are included only if `secrets` is True.
+        """Write the core's journal of steps to a file in the state directory. Passwords are included only if `secrets` is True.
 
         Returns the file's path, or an error text if writing failed.
         """

@@ -1,7 +1,7 @@
 """Writes log entries as lines: time, level, code, key=value.
 
-The time is the time of the event that caused the entry, not the time of writing. A separate thread writes the lines, so a full
-or hanging disk loses log lines but does not delay the daemon.
+The time is the time of the event that caused the entry, not the time of writing. A separate thread writes the lines, so the
+daemon is not delayed if the disk is full or hangs. Lines may be lost in that case.
 
 Lines for systemd's journal omit the time and the level, which the journal records itself. To help human readers, these lines
 include node names and the meaning of the code.
@@ -70,7 +70,7 @@ def _named(ids: str, names: dict[str, str]) -> str:
 
 
 def for_journal(severity: int, text: str) -> str:
-    """Return a line for standard error with its priority for the journal. `severity` is a level of `logging`."""
+    """Return a line for stderr, prefixed with its journal priority. `severity` is a level of `logging`."""
     return f"<{PRIORITIES[severity]}>{text}"
 
 
@@ -84,7 +84,7 @@ def journal_reads(descriptor: int) -> bool:
 
 
 class Log:
-    """The daemon's log. Lines go to a file, which can be reopened, and to standard error for systemd's journal.
+    """The daemon's log. Each line goes to a log file, and through standard error to systemd's journal.
 
     - `stamp`: the timestamp of the event being handled. If None, lines get the current time.
     - `nodes`: returns the nodes whose names are shown in the journal.
@@ -93,7 +93,7 @@ class Log:
     """
 
     def __init__(self, path: str) -> None:
-        """Open `path`. If that fails, log the reason, and use only standard error."""
+        """Open the log file `path`. If that fails, log the reason, and write only to standard error."""
         self.stamp: Moment | None = None
         self.keep: Callable[[Record], None] = lambda record: None
         self.shows: Callable[[str, int], bool] = lambda code, severity: severity > logging.DEBUG
@@ -133,8 +133,7 @@ class Log:
         self.write(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()))
 
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
-        """Log a line. It is sent to the event store first, so that the store has every logged line even if the daemon is
-        killed."""
+        """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))

@@ -27,8 +27,8 @@ from corolistener.wire.control.vms import plan_frame, vms_frame
 
 Progress = Callable[[Frame], None]
 MAY_S = 1.0
-"""Seconds that a `may-start` request waits before it is refused. The ledger change that allows the start may still be in
-flight."""
+"""Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
+that allows the start may still be in flight."""
 NUMBERS = ("version", "node", "members")
 """The integer fields of a progress report. All other fields are strings, even if they look like numbers."""
 
@@ -56,7 +56,7 @@ class Operators:
             pull.admit, pull.dismiss = newcomers.admit, newcomers.dismiss
 
     def status(self) -> Frame:
-        """Return the answer to `status`. cli/json_keys describes its keys."""
+        """Return the answer to a status request. cli/json_keys describes the keys of the answer."""
         node = self.node
         silent = self.guarded.silent if self.guarded is not None else None
         return status_frame(node.status(), now() - node.started_ms, node.config.cloud, node.unusable, silent)
@@ -119,7 +119,7 @@ class Operators:
         return {"token": self.pull.tokens.new(adds), "from": entry.address if entry is not None else ""}
 
     async def _ask(self, asked: Callable[[int], Event], progress: Progress) -> dict[str, str]:
-        """Send a numbered request to the core, and return the fields of its answer. Raises RequestRefused."""
+        """Send a request to the core under a new number, and return the fields of the answer. Raises RequestRefused."""
         number = next(self._numbers)
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         self._waiting[number] = (future, progress)

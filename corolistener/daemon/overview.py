@@ -1,4 +1,4 @@
-"""Extracts the facts that `corolistener why` needs from the daemon's answers.
+"""Reduces the daemon's answers to the facts that `corolistener why` needs.
 
 The event store records the same facts, so the command can also explain past states.
 """

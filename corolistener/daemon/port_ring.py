@@ -1,6 +1,6 @@
 """Sends port messages and barriers over a separate CPG group, with its own corosync connection and time budget.
 
-Client data travels on the same ring as heartbeats and must not delay them. So only a small window of client data is in flight
+Client data travels on the same ring as heartbeats and must not delay them. So only a small amount of client data is in flight
 at any time, and the rest is queued in this module.
 """
 
@@ -27,8 +27,8 @@ from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
 SHARE = 0.2
 """Maximum fraction of the event loop's time for packets and events."""
 WINDOW = 384 * 1024
-"""Maximum bytes of client data in flight, summed over all members. This limits how long a heartbeat waits behind client data.
-Each member may always send one message, even if that exceeds the limit."""
+"""Maximum bytes of client data in flight, summed over all members. The limit bounds the time that a heartbeat is queued behind
+client data. Each member may always send one message, even if that exceeds the limit."""
 PACKET = 64 * 1024
 ENTRY_COST = 256
 """Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
@@ -50,7 +50,7 @@ def disallowed() -> RequestRefused:
 class Entry(NamedTuple):
     """An entry in the send queue.
 
-    - `content`: an item to send, or the ports that are bound on this node, one byte per port.
+    - `content`: either an item to send, or the list of this node's bound ports (one byte per port).
     - `done`: is called with None after delivery, or with a RequestRefused on failure.
     """
 
@@ -64,7 +64,7 @@ class PortRing:
 
     - `outlook`: returns the current cluster state as local programs see it.
     - `say`: writes to the log.
-    - `on_outcome`: callbacks that receive each `Outcome` of a packet or a group change.
+    - `on_outcome`: callbacks that receive each `Outcome` that results from a packet or from a change of the CPG group.
     """
 
     def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
@@ -80,7 +80,7 @@ class PortRing:
         self._received: deque[cpg.Value] = deque()
         self._due: deque[Callable[[], None]] = deque()
         self._waiters: StepCallbacks = []
-        """Callbacks of the requests that wait in `known`. They run when the cluster state or the port table changes."""
+        """Callbacks that wake the requests waiting in known(). They run when the cluster state or the port table changes."""
         self._ports = b""
         self._announced: tuple[int, bool] | None = None
         self._told_bad = False
@@ -100,7 +100,7 @@ class PortRing:
         self.turns.add(self._receive)
 
     def changed(self, outlook: Outlook) -> None:
-        """Handle a change of the cluster state: connect or disconnect, and pause for TAKEOVER_S."""
+        """Handle a change of the cluster state: connect or disconnect, and pause client traffic for TAKEOVER_S."""
         self._wake()
         if outlook.connected:
             self._wanted.set()
@@ -130,7 +130,7 @@ class PortRing:
             callback()
 
     async def keep_connected(self) -> None:
-        """Stay in the CPG group of the ports while the core is in the daemons' group. Runs until cancelled."""
+        """Keep this node in the CPG group for ports as long as it is in the daemons' CPG group. Runs until cancelled."""
         while True:
             await self._wanted.wait()
             self._lost = asyncio.Event()
@@ -168,8 +168,7 @@ class PortRing:
     # Sending to the ring
 
     def _send(self) -> None:
-        """Send one packet if the send window has room. Nothing is sent while it is undecided whether this node is
-        disallowed."""
+        """Send one packet if the send window has room. Sends nothing until it is known whether this node is quarantined."""
         outlook = self.outlook()
         if not outlook.connected:
             for entry in self._take(PACKET):
@@ -225,8 +224,10 @@ class PortRing:
             self._lost.set()
 
     def _landed(self, refusal: RequestRefused | None) -> None:
-        """Mark the oldest packet in flight as finished. Its senders are notified after the local listeners have received the
-        messages."""
+        """Mark the oldest packet in flight as finished.
+
+        The clients that sent the packet's messages are notified only after the local listeners have received these messages.
+        """
         entries = self._in_flight.popleft()
         self._in_flight_bytes -= sum(entry.size for entry in entries)
 

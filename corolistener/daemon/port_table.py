@@ -1,4 +1,4 @@
-"""Tracks the open ports and the barriers of all nodes. It uses no I/O and no clock.
+"""Tracks the open ports and the barriers of all nodes. This module uses no I/O and no clock.
 
 Every daemon applies the same packets and changes of the CPG group in the same order, and so has the same table.
 """
@@ -37,7 +37,8 @@ class BarrierEnded(NamedTuple):
 
 
 Outcome = PortChanged | Arrived | BarrierEnded | Reached
-"""The result of applying a packet or a group change. `Reached` means that this node must announce its barrier wait again."""
+"""The result of applying a packet or a group change. `Reached` means that this node must announce again that it is waiting at a
+barrier."""
 
 
 class PortTable:
@@ -50,15 +51,15 @@ class PortTable:
         self.me, self.ring = me, 0
         self.members: frozenset[int] = frozenset()
         self.ports: dict[int, bytes] = {}
-        """The ports of each member that has reported them."""
+        """Maps each member to its open ports. A member that has not reported its ports yet has no entry."""
         self._barriers: dict[str, dict[int, Reached]] = {}
 
     def regroup(self, members: Collection[int], joined: bool) -> list[Outcome]:
         """Apply a membership change of the CPG group. `joined` is True if a new process has joined the group."""
         lost, self.members = sorted(self.members.difference(members)), frozenset(members)
         found: list[Outcome] = [PortChanged(node, port, False) for node in lost for port in self.ports.pop(node, b"")]
-        # Reset the barriers. If a member was lost, all waits fail. Otherwise the members resend their waits, because a new
-        # member has no barrier state.
+        # Reset the barriers. If a member was lost, all waits fail. Otherwise the members announce again at which barriers they
+        # are waiting, because a new member does not know this.
         if lost or joined:
             own = [waiting[self.me] for waiting in self._barriers.values() if self.me in waiting]
             found += [BarrierEnded(each, tuple(lost), True) if lost else each for each in own]
@@ -68,7 +69,7 @@ class PortTable:
     def apply(self, node: int, packet: Packet) -> list[Outcome]:
         """Update the table with a packet that `node` has sent."""
         found: list[Outcome] = []
-        # A returning node's packet is not trusted if it is from an older ring, because the node may now be disallowed.
+        # Distrust a packet that a rejoining node sent in an older ring, because that node may be quarantined by now.
         trusted = node in self.ports or node == self.me or packet.ring == self.ring
         if trusted:
             found += self._listen(node, packet.ports if packet.allowed else b"")

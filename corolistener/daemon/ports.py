@@ -1,4 +1,4 @@
-"""The ports of local programs: the requests `bind`, `unbind`, `listeners` and `flush`, and messages (docs/client.md)."""
+"""Handles the messages that local programs send to ports, and `bind`, `unbind`, `listeners` and `flush` (docs/client.md)."""
 
 import asyncio
 from collections import Counter
@@ -14,17 +14,19 @@ from corolistener.wire.control.programs import message_of, name_in, port_in
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024
-"""Limit for undelivered messages in bytes; above it, sending sessions are paused. Root's sessions are counted separately."""
+"""Limit for undelivered messages in bytes. Above this limit, the daemon stops reading from the sessions that send messages.
+Messages from root are counted separately."""
 AHEAD_MOST = 16 << 20
-"""Hard limit for undelivered messages in bytes; above it, messages are refused. Each session may add one message beyond AHEAD,
-so only hundreds of senders can reach this limit."""
+"""Hard limit for undelivered messages in bytes. Above this limit, new messages are refused. Each session can exceed AHEAD by
+only one message, so it takes hundreds of senders to reach the hard limit."""
 
 
 @dataclass(slots=True)
 class _Stream:
     """Counts the messages that one session has sent.
 
-    While `refusal` is set, new messages are dropped. The next `flush` request returns the refusal to the program and clears it.
+    `refusal` holds the error of a failed send. While an error is stored, new messages are dropped. The next `flush` request
+    returns the error to the program and clears `refusal`.
     """
 
     taken: int = 0

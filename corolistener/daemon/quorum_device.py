@@ -29,7 +29,7 @@ class QuorumDevice:
     def __init__(self, sessions: Sessions) -> None:
         self._free = asyncio.Lock()
         self._ring: RingId | None = None
-        """The ring id at the last poll or registration. The program's next vote is based on this ring or a newer ring."""
+        """The ring id at the last poll or registration. The program decides its next vote while this or a newer ring exists."""
         sessions.register("quorum-device", lambda request: self._call(_described))
         sessions.register("quorum-device-register", self._register)
         sessions.register("quorum-device-poll", self._poll)
@@ -79,7 +79,8 @@ class QuorumDevice:
         def poll(handle: VoteQuorum) -> Frame:
             name = _name(handle)
             before, self._ring = self._ring, _nodelist(handle).ring
-            # Ignore a vote that was decided before the ring changed: after a partition, it could make both sides quorate.
+            # Ignore a vote that was decided before the ring changed: after a partition, such a vote could make both sides
+            # quorate.
             if alive and before != self._ring:
                 return {"counted": False}
             try:
@@ -112,7 +113,8 @@ def _connected(call: Call) -> Frame | RequestRefused:
 def _nodelist(handle: VoteQuorum) -> NodelistChanged:
     """Ask votequorum for the current ring.
 
-    The core's ring can be stale, because the core receives no new ring while votequorum waits for the quorum device's poll.
+    The ring id in the core can be stale: corosync does not report a new ring to the core while votequorum waits for the quorum
+    device to poll.
     """
     handle.trackstart(changes=False)
     while select.select([handle], [], [], CALL_S)[0]:

@@ -7,5 +7,5 @@ PRIORITY = 1
 
 
 def enter() -> None:
-    """Give this thread real-time priority. Threads and programs that it starts have ordinary priority. Raises OSError."""
+    """Give this thread real-time priority. Child threads and processes do not inherit the priority. Raises OSError."""
     os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))

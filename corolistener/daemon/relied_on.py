@@ -1,4 +1,4 @@
-"""The settings that must be equal on all nodes. A node sends them in its Hello (core/mastership/differences).
+"""The settings that must be equal on all nodes. Each node sends them in its Hello message (core/mastership/differences).
 
 Devices, paths and the resource limits for VMs are local settings, and may differ.
 """
@@ -26,7 +26,8 @@ def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
 
     `vms` is the [vms] table with which the daemon was started.
 
-    Settings with their default value are left out, so that the Hello stays short. The version is always included.
+    Settings with their default value are left out, so that the Hello stays short. The version of corolistener is always
+    included.
     """
     said = {"version": __version__}
     for table, keys in KEYS.items():

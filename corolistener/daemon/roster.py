@@ -1,4 +1,4 @@
-"""Answers the requests `info` and `nodes`. wire/control/roster builds the frames."""
+"""Answers the requests `info` and `nodes`. The module wire/control/roster builds the answers."""
 
 import contextlib
 from collections.abc import Callable

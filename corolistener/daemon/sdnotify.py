@@ -1,6 +1,6 @@
 """systemd's notify protocol: readiness, status, watchdog, and the store of file descriptors that outlives the process.
 
-Without NOTIFY_SOCKET it does nothing. See sd_notify(3), sd_listen_fds(3), sd_pid_notify_with_fds(3).
+This module does nothing if NOTIFY_SOCKET is not set. See sd_notify(3), sd_listen_fds(3), sd_pid_notify_with_fds(3).
 """
 
 import array
@@ -12,7 +12,7 @@ from collections.abc import Collection
 FIRST = 3
 """The first file descriptor that systemd passes to the process."""
 ANSWER_S = 5.0
-"""Timeout in seconds for systemd to read earlier messages. A healthy systemd needs much less."""
+"""Seconds to wait until systemd confirms that it has read a message. A healthy systemd answers much sooner."""
 DIGITS_MOST = 20
 
 
@@ -64,16 +64,16 @@ class Notifier:
     # systemd's file descriptor store. These methods wait for systemd: do not call them in the loop's thread.
 
     def keep(self, name: str, descriptor: int) -> bool:
-        """Ask systemd to keep a file descriptor, and to pass it under `name` to the unit's next process.
+        """Ask systemd to keep a file descriptor, under `name`, and to pass the descriptor to the unit's next process.
 
         Returns True once systemd has read the request. systemd keeps the descriptor only if the unit sets
-        FileDescriptorStoreMax=, and does not report the result. FDPOLL=0 stops systemd from dropping a descriptor that signals
-        an error or hang-up.
+        FileDescriptorStoreMax=. systemd does not report whether it has kept the descriptor. FDPOLL=0 stops systemd from
+        dropping a descriptor that signals an error or hang-up.
         """
         return self._insist(f"FDSTORE=1\nFDNAME={name}\nFDPOLL=0", (descriptor,))
 
     def forget(self, name: str) -> bool:
-        """Ask systemd to close the file descriptors that it keeps under this name. True when systemd has read the request."""
+        """Ask systemd to close the file descriptors stored under this name. Returns True once systemd has read the request."""
         return self._insist(f"FDSTOREREMOVE=1\nFDNAME={name}", ())
 
     def _insist(self, text: str, descriptors: tuple[int, ...]) -> bool:
@@ -111,8 +111,9 @@ def _send(sending: socket.socket, address: str, text: str, descriptors: tuple[in
 def take_kept(names: Collection[str]) -> dict[str, int]:
     """Return the file descriptors that systemd kept under these names. Call this once, before any program is started.
 
-    All other passed descriptors and duplicates are closed. Started programs inherit neither the descriptors nor the variables
-    that name them: a hook must not hold the watchdog's descriptor after the watchdog is disarmed.
+    This function closes duplicates and all other descriptors that systemd passed. Child processes inherit neither the
+    descriptors nor the related environment variables, because a hook must not hold the watchdog's descriptor after the watchdog
+    is disarmed.
     """
     found: dict[str, int] = {}
     listed, pid = os.environ.pop("LISTEN_FDS", ""), os.environ.pop("LISTEN_PID", "")

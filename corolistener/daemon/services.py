@@ -19,7 +19,7 @@ from corolistener.wire.control.status import events
 
 
 class Services:
-    """The services for local programs. They only read the core's state, and the core does not depend on them."""
+    """The services for local programs. They never change the core's state, and the core does not depend on them."""
 
     def __init__(self, node: Node, sessions: Sessions) -> None:
         self._node, self._sessions = node, sessions

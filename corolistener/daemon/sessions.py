@@ -22,7 +22,7 @@ class Peer(NamedTuple):
 
     @property
     def admin(self) -> bool:
-        """Whether all verbs are permitted: the client uses the admin socket as root or as the daemon's own user."""
+        """True if the client may send any request: it must use the admin socket, as root or as the daemon's own user."""
         return self.socket == ADMIN and self.privileged
 
     @property
@@ -46,7 +46,7 @@ class Session:
     name: str = ""
     subscribed: bool = False
     voter: bool = False
-    """True if the program votes on shutdowns of this node."""
+    """True if the client program has registered to vote on shutdowns of this node."""
     ports: set[int] = field(default_factory=set)
     paused: bool = False
     """True while reading from the client is paused, because too many messages are waiting to be sent on the ring."""
@@ -79,8 +79,7 @@ class Sessions:
         self._open: dict[Session, None] = {}
 
     def register(self, verb: str, answer: Answer) -> None:
-        """Register `answer` as the handler of a verb. wire/control/frames.VERBS decides on which socket the verb is
-        permitted."""
+        """Register `answer` as the handler of a request type. wire/control/frames.VERBS defines the socket for each type."""
         self.answers[verb] = answer
 
     def open(self, session: Session) -> None:

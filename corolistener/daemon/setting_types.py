@@ -68,7 +68,7 @@ def _device(value: object) -> str:
 
 
 def _mask(value: object) -> str:
-    """Return a prefix length or a dotted netmask as text. Whether the mask suits the cloud IP is checked later."""
+    """Return a prefix length or a dotted netmask as text. A later check verifies that the mask fits the cloud IP."""
     if type(value) is int:
         value = str(value)
     prefix_length(_text(value), 6 if str(value).isdigit() else 4)
@@ -163,8 +163,7 @@ def _storage(value: object) -> str:
 
 
 def _store(value: object) -> str:
-    """Validate and return the URL of the event store. A URL with a password is rejected, to keep that password out of the
-    settings."""
+    """Validate and return the URL of the event store. Rejects a URL with a password, which must not be in the settings."""
     url = _text(value)
     if url == OFF:
         return url

@@ -1,4 +1,4 @@
-"""Loads the settings from corolistener.toml. Cloud IP keys that are missing there are read from VMmanager's settings file.
+"""Loads the settings from corolistener.toml. VMmanager's settings file supplies any missing keys for the cloud IP.
 
 This module declares each key with its type and default. conf/corolistener.toml explains the keys. Unknown keys, values of the
 wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
@@ -24,7 +24,7 @@ from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
 PATH = "/etc/corolistener/corolistener.toml"
-"""The default settings file. It may be missing."""
+"""The path of the default settings file. This file is optional."""
 LEASE_SLACK_MS = 500
 """Safety margin in ms. The minimum lease duration is the time for one membership change, plus two heartbeat intervals, plus
 this margin (docs/safety.md, "The numbers")."""
@@ -59,7 +59,7 @@ def shipped_hook(name: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """[cluster]: the path of corosync.conf, and how the nodes share this file."""
+    """[cluster]: the path of corosync.conf, and how this file is distributed among the nodes."""
 
     corosync_conf: Annotated[str, kinds.PATH] = "/etc/corosync/corosync.conf"
     key_file: Annotated[str, kinds.PATH] = "/etc/corolistener/key"
@@ -69,7 +69,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class Cloud:
-    """[cloud]: the unvalidated settings of the cloud IP, which follows the master. `Settings.address` is the validated IP."""
+    """[cloud]: the raw settings of the cloud IP, which the current master holds. `Settings.address` is the validated IP."""
 
     ip: Annotated[str | None, kinds.ADDRESS] = None
     device: Annotated[str, kinds.DEVICE] = "vmbr0"
@@ -90,9 +90,10 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """[database]: the PostgreSQL server that belongs to the service. Without a `directory`, corolistener does not control it.
+    """[database]: the service's PostgreSQL server. corolistener controls this server only if `directory` is set.
 
-    If the table is present, even if it is empty, nodes with `replication: off` are the last choice as master.
+    If the settings file has this table, nodes with `replication: off` are the last choice as master. An empty table has the
+    same effect.
     """
 
     directory: Annotated[str | None, kinds.PATH] = None
@@ -103,7 +104,7 @@ class Database:
     hook: Annotated[str, kinds.PATH] = shipped_hook("database")
 
     def facts(self) -> dict[str, str]:
-        """Return the settings for the hook; empty if corolistener does not control the server."""
+        """Return the settings for the database hook; empty if corolistener does not control the PostgreSQL server."""
         given = {each.name: getattr(self, each.name) for each in fields(self)} if self.directory is not None else {}
         return {f"database_{name}": str(value) for name, value in given.items() if value is not None}
 
@@ -135,7 +136,7 @@ class Vmmgr:
 
 @dataclass(frozen=True, slots=True)
 class Fencing:
-    """[fencing]: the accepted kinds of proof, and the timeouts. docs/safety.md explains the timeouts.
+    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md).
 
     If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
     """
@@ -160,7 +161,8 @@ class Fencing:
 class Agent:
     """One [[fencing.agent]]: a program that can switch off the `nodes` (ids or names), and the options for that program.
 
-    In option values, {node} stands for the node's id and {name} for its name. Values may be passwords: never show them.
+    In option values, {node} stands for the node's id and {name} for its name. Option values must never be shown, because they
+    may be passwords.
     """
 
     nodes: Annotated[tuple[int | str, ...], kinds.NODES]
@@ -258,7 +260,7 @@ class Settings:
 
     @property
     def log(self) -> str:
-        """The log file: `paths.log` if it is set, else LOG_SEED if VMmanager's directory exists, else LOG."""
+        """The log file. Without `paths.log`, it is LOG_SEED if VMmanager's directory exists, and LOG otherwise."""
         return self.paths.log or (LOG_SEED if Path(LOG_SEED).parent.is_dir() else LOG)
 
     def hooks(self) -> tuple[str, ...]:
@@ -395,7 +397,7 @@ class _Reading(Reading):
         """Return the cloud IP with its prefix length, or None without a cloud IP."""
         cloud = self.given["cloud"]
         if "ip" not in cloud:
-            if not self.problems:  # if there are errors, the IP may be set but invalid, and this warning would mislead
+            if not self.problems:  # after errors, the IP may be set but invalid, so the warning could be wrong
                 self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
             return None
         ip = str(cloud["ip"].value)
@@ -432,7 +434,7 @@ class _Reading(Reading):
     def check_agents(self) -> None:
         """Reject a fence agent that serves several nodes but has no option that identifies the target node.
 
-        Such an agent could switch off the wrong node, and its success would be a false proof.
+        Such an agent could switch off the wrong node, and the cluster would then wrongly believe that the lost node is off.
         """
         for position, agent in enumerate(self.elements["fencing.agent"]):
             nodes, options = (agent[key].value if key in agent else () for key in ("nodes", "options"))
@@ -453,7 +455,7 @@ class _Reading(Reading):
             self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
 
     def settings(self, address: CloudAddress | None) -> Settings:
-        """Return the settings. Call this only if there are no problems."""
+        """Return the settings. Call this only if reading them produced no errors."""
         return Settings(
             path=self.path if self.exists else "",
             replicated="database" in self.present,

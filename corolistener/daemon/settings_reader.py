@@ -1,4 +1,4 @@
-"""Reads the settings file: converts each TOML value to its declared type, and collects all errors with their lines.
+"""Reads the settings file: converts each TOML value to its declared type, and collects all errors with their line numbers.
 
 daemon/settings defines the tables, and checks which values fit together.
 """
@@ -154,7 +154,7 @@ class Reading:
         return tuple(self.known.elements[name](**_plain(values)) for values in self.elements[name])
 
     def lines(self) -> dict[str, int]:
-        """Return the line of each key in the file, by its dotted name."""
+        """Return a map from each key's dotted name to its line number in the file."""
         return {f"{name}.{key}": given.line for name, values in self.given.items() for key, given in values.items()}
 
     def line(self, *path: str) -> int:

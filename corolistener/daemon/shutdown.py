@@ -27,14 +27,14 @@ VOTE_SHARE = 0.6
 """The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
 applies only if corosync initiates the shutdown."""
 END_S, FLUSH_S = 30.0, 0.1
-"""Waits after the graceful leave, in seconds. END_S is the timeout for corosync to stop. FLUSH_S is a pause that lets the last
-answers reach the clients."""
+"""Durations in seconds that apply after the graceful leave. END_S is the timeout for corosync to stop. FLUSH_S is a pause that
+lets the last answers reach the clients."""
 NAMES_MOST = 5
 STAYS = "corosync keeps running, and this node rejoins after corolistener has restarted"
 
 
 class Shutdown:
-    """Runs the staged shutdown of this node, one attempt at a time. `departing` is set when the core is asked to leave."""
+    """Runs the staged shutdown of this node, one attempt at a time. `departing` is set when the graceful leave begins."""
 
     def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
         self._node, self._votes = node, votes
@@ -46,12 +46,14 @@ class Shutdown:
         sessions.register("leave", self._leave)
 
     def begun(self) -> bool:
-        """Return whether a vote is open, or this node is leaving for any reason."""
+        """Return whether a vote on a shutdown is in progress, or this node is leaving the cluster for any reason."""
         return self._turn.locked() or self._node.core.leaving
 
     async def finished(self) -> None:
-        """Wait until this node has left, so that the process may exit. In a staged shutdown, also wait for corosync's
-        answer."""
+        """Wait until this node has left the cluster, so that the process may exit.
+
+        In a staged shutdown, also wait until corosync has answered the request to stop.
+        """
         await self._node.left.wait()
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=END_S)
@@ -73,7 +75,7 @@ class Shutdown:
             raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
         wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
         if wanted:
-            # Validate the new quorum votes now. If they are refused, no program has prepared for the shutdown in vain.
+            # Validate the new quorum votes first, so that programs do not prepare for a shutdown that is then refused.
             vote_plans.steps(self._votes.changeable(), wanted)
         async with self._turn:
             try:
@@ -111,8 +113,9 @@ class Shutdown:
         if not await detached(tracker.vote_is_open):
             return
         if forced and await detached(units.stops_corosync):
-            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree, but keep the daemon running.
-            # The daemon may have stopped the unit itself because of a missing link. It must then start the unit again later.
+            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree to the shutdown, but keep the
+            # daemon running: if the daemon itself stopped corosync because of a missing link, the daemon must start corosync
+            # again later.
             await self.tracker.reply(True)
             return
         if self.begun():
@@ -135,7 +138,7 @@ class Shutdown:
             self._cancel("corosync has cancelled the shutdown")
             return
         if self._own_veto(drain=False) or self._node.pump.broken is not None:
-            # There is no time for a graceful leave. The daemon stays, and suspends its VMs as after a crash of corosync.
+            # There is no time for a graceful leave. The daemon keeps running, and suspends its VMs as if corosync had crashed.
             await self.tracker.reply(True)
             return
         self._depart()
@@ -150,10 +153,10 @@ class Shutdown:
     # Stages shared by `leave` and by a shutdown that corosync initiates
 
     async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
-        """Hold the vote, and return the vetoes that were overruled. Raises RequestRefused `vetoed`."""
+        """Hold the vote on a shutdown. If a program vetoes, raise RequestRefused, or return the vetoes if `forced` is True."""
         self._node.log.say("shutdown-asked", forced=forced, removed=removed)
         vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
-        vetoes += self._own_veto(drain)  # a VM may have arrived during the vote
+        vetoes += self._own_veto(drain)  # check again: a VM may have moved to this node during the vote
         who = "; ".join(map(str, vetoes))
         if vetoes and not forced:
             raise RequestRefused("vetoed", f"the shutdown is refused by {who}; --force overrules that")
@@ -172,7 +175,8 @@ class Shutdown:
         return why
 
     def _depart(self) -> None:
-        # If SIGTERM has already started the leave, a second LeaveAsked would abort the wait for the VMs.
+        # If SIGTERM has already started the leave, do not send LeaveAsked again: the node would stop waiting until its VMs are
+        # gone.
         if not self._node.core.leaving:
             self.departing = True
             self._node.take([LeaveAsked()])
@@ -183,7 +187,7 @@ class Shutdown:
         return self._node.status().mode == Mode.LEFT.value
 
     async def _stop_units(self) -> None:
-        """Stop the units of corosync and the daemon. Otherwise systemd would restart both programs, as after any other exit."""
+        """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""
         try:
             if "INVOCATION_ID" in os.environ and await detached(units.systemd):
                 await detached(units.stop_soon)

@@ -32,7 +32,7 @@ ANSWER_S = 1.0
 class Here(NamedTuple):
     """The facts that the daemon needs to start.
 
-    `corrected` describes the wrong permissions of the state directory if they were just fixed, and is None otherwise.
+    If the permissions of the state directory were just fixed, `corrected` describes what was wrong. Otherwise it is None.
     """
 
     node: NodeId
@@ -43,7 +43,8 @@ class Here(NamedTuple):
 def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
     """Block until all prerequisites of the daemon exist. Return None if `ended()` becomes true first. Raises ConfigError.
 
-    Before waiting, release the duties of the previous daemon process, because the other nodes take over after a few seconds.
+    Before waiting, release the cloud IP, locks and service of the previous daemon process, because the other nodes take over
+    after a few seconds.
     """
     try:
         return _here(settings)
@@ -76,10 +77,10 @@ def _here(settings: Settings) -> Here:
 
 
 def find_local_node(settings: Settings) -> tuple[NodeId, Cluster]:
-    """Return this node's id and the facts of corosync.conf. Raises ConfigError, or MissingError if a retry may help.
+    """Return this node's id and the cluster configuration. Raises ConfigError, or MissingError if a retry may help.
 
-    The id is read from the running corosync, which works even if the node has lost its address. If corosync is not running, the
-    id is found by matching this machine's addresses against the nodelist.
+    The id is read from the running corosync. This method works even if the node has lost its address. If corosync is not
+    running, the id is found by matching this machine's addresses against the nodelist.
     """
     path = settings.cluster.corosync_conf
     cluster, text = Versions(path).load()

@@ -1,4 +1,4 @@
-"""Finds the line of a key in a TOML file. tomllib does not report lines, and administrators need them in error messages.
+"""Finds the line of a key in a TOML file. Error messages need line numbers, but tomllib does not report them.
 
 This module searches the lines of the key's table instead of parsing the file. A multi-line string that contains text like a key
 can mislead the search, but the only consequence is a wrong line number.
@@ -49,7 +49,8 @@ def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tup
 def line_of(text: str, *path: str) -> int:
     """Return the line number of the key at `path`.
 
-    If the key is not found, fall back to the innermost enclosing table, then to the first key nested under `path`, then to 0.
+    If the key is not found, return the line of the innermost enclosing table, or else the line of the first key nested under
+    `path`. If neither exists, return 0.
     """
     lines = lines_of(text)
     for length in range(len(path), 0, -1):

@@ -86,7 +86,8 @@ def vote_is_open() -> bool:
     """Return whether corosync is waiting for votes on a shutdown. Blocks.
 
     corosync does not announce that a vote was cancelled. So this function registers a temporary tracker, which immediately gets
-    a shutdown request if a vote is open. Closing the temporary tracker counts as a yes, so the probe does not affect the vote.
+    a shutdown request if a vote is open. corosync counts a closed tracker as a vote for the shutdown, so the probe does not
+    affect the vote.
     """
     try:
         with _tracking() as probe:
@@ -102,4 +103,4 @@ def timeout_ms() -> int:
             value = values.get("cfg.shutdown_timeout")
     except CsError:
         return TIMEOUT_MS
-    return value if isinstance(value, int) else TIMEOUT_MS  # corosync ignores a value of another type
+    return value if isinstance(value, int) else TIMEOUT_MS  # corosync ignores the configured timeout if its type is wrong

@@ -16,7 +16,8 @@ SAVED_S = 0.004
 """Maximum unused time, in seconds, that a queue can save for later work. This credit lets an occasional request run without
 delay."""
 LOOP_S = 0.00003
-"""The event loop's overhead for one time slice, in processor seconds. It cannot be measured from inside the slice."""
+"""The event loop's overhead for one time slice, in processor seconds. A constant, because the slice cannot measure this
+overhead."""
 
 
 class Turns:
@@ -39,7 +40,7 @@ class Turns:
         self._rests_until = max(self._rests_until, began - SAVED_S) + (took_s + LOOP_S) / self._share
 
     def pause(self, seconds: float) -> None:
-        """Run no queued work for this many seconds."""
+        """Do not run any queued work for the given number of seconds."""
         self._rests_until = max(self._rests_until, asyncio.get_running_loop().time() + seconds)
 
     def charged(self, awaitable: Awaitable[T]) -> Awaitable[T]:

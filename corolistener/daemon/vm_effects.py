@@ -1,7 +1,7 @@
 """Creates the effects that a node needs for VMs: hypervisor, definitions, fence agents and watchdog.
 
 Without `[vms] uri` there is no hypervisor, libvirt's library is not loaded, and the watchdog is never armed. The fence agents
-exist in any case, because a master without VMs must fence nodes that have VMs.
+are always set up, because a master without VMs must fence nodes that have VMs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -166,7 +166,7 @@ class VmEffects:
         return [listed, WatchdogArmed(timeout_ms)]
 
     async def close(self) -> None:
-        """Close all effects. The VMs and the watchdog stay as they are."""
+        """Close all effects. The VMs keep their state, and an armed watchdog stays armed."""
         if self.hypervisor is not None:
             await self.hypervisor.close()
         await self.agents.close()
@@ -180,11 +180,11 @@ class VmEffects:
         self.agents.configure(settings.agents, _names(cluster))
 
     def unmanaged(self) -> Iterable[tuple[str, str]]:
-        """Return the VMs of this node's hypervisor that the cluster does not manage, and the reasons."""
+        """Return the VMs of this node's hypervisor that the cluster does not manage, each with the reason."""
         return self.hypervisor.unmanaged() if self.hypervisor is not None else ()
 
     async def edit(self, name: VmName, policy: Policy) -> None:
-        """Write an operator's policy into a VM that the cluster does not manage yet. Raises EffectError."""
+        """Write an operator's policy into the definition of a VM that the cluster does not manage yet. Raises EffectError."""
         if self.hypervisor is not None:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 

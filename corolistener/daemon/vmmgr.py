@@ -1,7 +1,8 @@
 """Reads VMmanager's own settings file: lines `Name value`, `#` comments, and drop-in files in the directory FILE.d.
 
-The last line for a name is used. Drop-ins come after the file, sorted by name, without hidden files and editors' backup files.
-Files and directories that a non-root user can modify are rejected (effects/trust), because that user could set the cloud IP.
+If a name occurs more than once, the last value is used. Drop-in files are read after the main file, sorted by file name. Hidden
+files and editors' backup files are skipped. Files and directories that a non-root user can modify are rejected (effects/trust),
+because that user could set the cloud IP.
 """
 
 from pathlib import Path

@@ -27,7 +27,7 @@ Progress = Callable[[Frame], None]
 
 
 class VoteRequests:
-    """Answers the requests about votes. `change` changes corosync.conf on all nodes, and raises RequestRefused."""
+    """Answers the requests about votes. The callback `change` changes corosync.conf on all nodes, or raises RequestRefused."""
 
     def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Frame]]) -> None:
         self._node, self._change = node, change
@@ -56,14 +56,13 @@ class VoteRequests:
             # Plan again before each step, because nodes may have been lost meanwhile.
             for node, votes in vote_plans.steps(roster, wanted)[:1]:
                 progress({"code": "votes", "node": node, "votes": votes})
-                # config_version is left unchanged, so that the master rejects the file as stale if another change came first.
+                # Keep config_version unchanged: the master then rejects this file as stale if another change came first.
                 answer = await self._change(PushText(with_node_edited(text, node, {"quorum_votes": str(votes)})), progress)
         roster = self._node.core.roster()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
 
     async def _in_force(self) -> tuple[Roster, bytes]:
-        """Wait until all members have the latest corosync.conf and ledger, then return the roster and the text of
-        corosync.conf."""
+        """Wait until all members have the latest corosync.conf and ledger, then return the node list and the file's text."""
         if not await until(self._node.stepped, lambda: self.changeable().in_step, WAIT_S):
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
@@ -106,7 +105,7 @@ class VoteRequests:
         ring = self._node.core.ring
         await _corosync(partial(membership.kill, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)
-        # Wait for the new ring. Otherwise the next request would still count the votes of the killed node.
+        # Wait for the new ring. Otherwise the next request would still count the votes of the evicted node.
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
         if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
             raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")

@@ -9,9 +9,9 @@ StepCallbacks = list[Callable[[], object]]
 async def until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s: float | None) -> bool:
     """Wait until `condition` is true. Return False if it is still false after `timeout_s` seconds (None means no timeout).
 
-    `stepped` is a list of callbacks that its owner runs after each change of state, usually `Node.stepped`. The condition is
-    evaluated immediately, after the callbacks have run, and at the timeout. It runs in the caller's task, so its exceptions
-    reach the caller and its result is still valid when this function returns.
+    `stepped` is a list of callbacks that run after each change of state. It is usually `Node.stepped`. The condition is
+    evaluated immediately, after each such change, and at the timeout. The evaluation happens in the caller's task. So the
+    caller gets any exception, and the result is still valid when this function returns.
     """
     loop, woken = asyncio.get_running_loop(), asyncio.Event()
     deadline = None if timeout_s is None else loop.time() + timeout_s

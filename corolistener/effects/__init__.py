@@ -1,1 +1,1 @@
-"""Adapters to external systems, one per file, each behind a port. They carry out actions and report the outcomes."""
+"""Adapters to external systems. Each adapter implements an engine interface, carries out actions and reports the outcomes."""

@@ -16,29 +16,32 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from corolistener.effects.names import address_of
 
 BEGIN, END = datetime.datetime(1970, 1, 1, 0, 0, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
-"""The validity period of certificates: they never expire (RFC 5280, 4.1.2.5). With a shorter period, a wrong system clock could
-make a certificate invalid, and libvirtd would then refuse to start."""
+"""The validity period of certificates. The end date means "never expires" (RFC 5280, 4.1.2.5). With a shorter period, a wrong
+system clock could make a certificate invalid, and libvirtd would then refuse to start."""
 SCALAR_BYTES = 31
-"""Size of a CA's private key. Every number of this size is below the order of the curve P-256."""
+"""Size of a CA's private key in bytes. Every number of this size is below the order of the curve P-256, as a key must be."""
 PEM = serialization.Encoding.PEM
 
 
 class Authority:
-    """The CA that is derived from a shared key for one purpose. Its certificates are not valid for other purposes."""
+    """A CA, derived from the nodes' shared key and a purpose. The CA's certificates are valid only for that purpose."""
 
     def __init__(self, secret: bytes, purpose: str) -> None:
         seed = hmac.digest(secret, f"corolistener authority 1 {purpose}".encode(), "sha256")
         self._key = ec.derive_private_key(int.from_bytes(seed[:SCALAR_BYTES], "big") + 1, ec.SECP256R1())
-        # Each CA needs a unique name: two CAs are trusted during a rotation, and TLS libraries find an issuer by name.
+        # Each CA needs a unique name: two CAs are trusted during a key rotation, and TLS libraries find a CA by name.
         which = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()).digest.hex()[:16]
         self._name = _name(f"corolistener {purpose} CA {which}")
 
     def certificate(self) -> bytes:
-        """Return the CA's own certificate as PEM. Its bytes differ on each call, but its name and key do not."""
+        """Return the CA's own certificate as PEM. Each call returns different bytes, with the same name and key."""
         return self._signed(self._builder(self._name, self._key, ca=True))
 
     def issue(self, addresses: Sequence[str]) -> tuple[bytes, bytes]:
-        """Return a new private key and its certificate as PEM, for a server and client with these IP addresses or names."""
+        """Return a new private key and a certificate for the given IP addresses or names, both as PEM.
+
+        The certificate is valid for both a TLS server and a TLS client.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         names = [x509.DNSName(each) if (ip := address_of(each)) is None else x509.IPAddress(ip) for each in addresses]
         uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])

@@ -1,9 +1,9 @@
-"""Finds the processes of the service on this node by an environment variable (the mark), and kills them.
+"""Finds and kills the service's processes on this node. An environment variable (the mark) identifies these processes.
 
-Every program that this daemon starts for the service gets the mark, and its child processes inherit it, even if they start a
-new session or their parent ends. Children of a marked process also belong to the service, whatever their environment is. If a
-hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command terminates
-them.
+Every program that this daemon starts for the service gets the mark. Child processes inherit the mark, and keep it even if they
+start a new session or their parent ends. Children of a marked process also belong to the service, whatever their environment
+is. If a hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command
+terminates them.
 """
 
 import os
@@ -36,7 +36,7 @@ def kill(mark: str, within_s: float) -> tuple[int, ...]:
 
 
 def belonging(mark: str) -> dict[int, int]:
-    """Map the pid of each marked process and its descendants to its start time. Skips this process and zombies."""
+    """Return the start time of each marked process and of each descendant, by pid. Skips this process and zombies."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
     processes, found = dict[int, _Process](), set[int]()
     for pid in _pids():

@@ -1,7 +1,7 @@
-"""This node's TLS certificates for live migration, in the places where libvirt and QEMU look for them by default. Blocks.
+"""Manages this node's TLS certificates for live migration, at the default paths of libvirt and QEMU. The functions block.
 
 Each file that we write begins with the line MARK. If a TLS file of libvirt or QEMU lacks this line, we assume that an
-administrator manages that program's certificates, and we leave all its files unchanged.
+administrator manages that program's certificates, and we leave all TLS files of that program unchanged.
 """
 
 import contextlib
@@ -20,9 +20,9 @@ from corolistener.errors import EffectError, RequestRefused
 
 PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"
-"""The first line of each file that we write. PEM parsers skip it. debian/corolistener.postrm also checks for it."""
+"""The first line of each file that we write. PEM parsers skip it. debian/corolistener.postrm also checks for this line."""
 QEMU_GROUPS = ("libvirt-qemu", "qemu")
-"""The default group of QEMU processes: first on Debian, then on other distributions."""
+"""The default Unix groups of QEMU processes: the name on Debian, followed by the name on other distributions."""
 LISTENERS = ("virtproxyd", "libvirtd")
 """The daemons that may serve libvirt's TLS port."""
 RELOAD_S = 30.0
@@ -75,7 +75,7 @@ def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str
     """Write the TLS files for libvirt or QEMU. Each valid shared key has its own CA, and the files trust all these CAs.
 
     If `addresses` (this node's ring addresses) is given, also write a new private key and a certificate. The certificate is
-    signed by the CA of the shared key in use. Raises ConfigError (unusable shared key), RequestRefused or EffectError.
+    signed by the CA of the current shared key. Raises ConfigError (unusable shared key), RequestRefused or EffectError.
     """
     require_library()
     from corolistener.effects.authority import Authority
@@ -106,7 +106,7 @@ def listen() -> str:
 
 
 def reload() -> None:
-    """Make a running libvirt reload its certificates without a restart, which would abort migrations. Raises EffectError.
+    """Make a running libvirt reload its certificates. A restart would abort migrations. Raises EffectError.
 
     Only the server needs a reload: QEMU and the libvirt client read their certificates for each migration.
     """
@@ -207,7 +207,7 @@ def _put(path: Path, pem: bytes, owner: files.Owner) -> None:
         for directory in reversed(path.parents):
             if not directory.exists():
                 directory.mkdir()
-                directory.chmod(0o755)  # regardless of the umask, because QEMU must be able to enter the directory
+                directory.chmod(0o755)  # set the mode regardless of the umask, because QEMU must enter the directory
         files.put(path, MARK + pem, owner, path.with_name(f".{path.name}.new"))
     except OSError as error:
         raise EffectError("certificates", files.words(error, path)) from None

@@ -1,10 +1,10 @@
-"""The effect of lane `config`: reads, changes, installs, withdraws and reloads corosync.conf.
+"""Performs the actions of lane `config`: reads, changes, installs, withdraws and reloads corosync.conf.
 
 confchange/apply describes the actions. File operations run in a thread, so that a slow disk does not delay anything else.
 
 A reload is dangerous while a name server is down: corosync resolves all node names, and hangs on every node during the lookup.
-So corosync reloads only if a setting that it reads has changed. If only priorities change, each node only updates the version
-number in its running corosync.
+So a reload is requested only if the change affects a setting that corosync uses. If only priorities change, each node only
+updates the version number in its running corosync.
 """
 
 import contextlib
@@ -45,10 +45,10 @@ class Corosync(Protocol):
 
 
 class ConfigFile:
-    """Implements the port `config` for this node's corosync.conf.
+    """Performs the actions of lane `config` on this node's corosync.conf.
 
     - `ours`: the id of the file's content at startup, used to detect edits made outside this daemon. After such an edit, the
-      next change causes a reload.
+      next configuration change always makes corosync reload the file.
     - `worse(old, new)`: returns the reason if corosync would refuse the new file but accept the old file, otherwise ''.
     """
 
@@ -74,8 +74,8 @@ class ConfigFile:
     async def perform(self, action: ConfigAction) -> Outcome:
         """Perform the action. Returns FAILED for a problem with the configuration. Raises EffectError for a system error.
 
-        In a DONE outcome, `cluster` describes the file that is now in place (except after a reload, which changes no file). If
-        the action is cancelled, its thread keeps running. The directory lock makes the next action wait for that thread.
+        In a DONE outcome, `cluster` describes the file that is now in place. The exception is a reload, which changes no file.
+        If the action is cancelled, its thread keeps running. The directory lock makes the next action wait for that thread.
         """
         try:
             before = await detached(self._present) if isinstance(action, InstallConfig | WithdrawConfig) else b""
@@ -125,7 +125,7 @@ class ConfigFile:
 
 
 def _is_pushed(edit: bytes, action: InstallConfig) -> bool:
-    """Whether the text that the action installs equals the manually edited text `edit`, ignoring the version number."""
+    """Return whether the action installs the manually edited text `edit`. Version numbers are ignored in the comparison."""
     try:
         return with_version(edit, action.config.version) == action.text
     except ConfigError:

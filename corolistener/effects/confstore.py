@@ -1,10 +1,10 @@
 """Reads and replaces corosync.conf on this node's disk, and keeps earlier versions in the same directory.
 
 Replacement is atomic: after a crash, the file has either the complete old content or the complete new content. Every file is
-written under another name in the same directory, synced and renamed, and then the directory is synced. The old file is first
-copied to `corosync.conf.VERSION`, so the file is never absent. The last ten copies stay. A writer locks the directory, so the
-daemon and `config pull` never write at the same time. Any temporary file that the lock holder finds is left over from a crash,
-and may be removed.
+written under a temporary name in the same directory, synced and renamed. Then the directory is synced. The old file is first
+copied to `corosync.conf.VERSION`, so the file is never absent. The last ten copies are kept. A writer locks the directory, so
+the daemon and `config pull` never write at the same time. Any temporary file that the lock holder finds is left over from a
+crash, and may be removed.
 
 Two more files may belong to a version: `.VERSION.edited` is a manual edit that was overwritten, and `.VERSION.undone` records
 why the version was rolled back.
@@ -34,7 +34,7 @@ from corolistener.wire.pull import TEXT_MOST
 KEPT_MOST = 10
 FILE_MODE = 0o644
 LOCK_S = 2.0
-"""Timeout for acquiring the directory lock. It is short, because the lock holder only writes two small files."""
+"""Timeout for acquiring the directory lock. The timeout is short, because the lock holder only writes two small files."""
 LOCK_RETRY_S = 0.02
 VERSION = re.compile("0|[1-9][0-9]{0,19}", re.ASCII)
 UNREADABLE = "unreadable"
@@ -85,7 +85,7 @@ class Versions:
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
         self.in_force = b""
-        """The content of the file without manual edits, if the caller knows it. `install` and `withdraw` update it."""
+        """The content that corosync.conf had before any manual edits; empty if unknown. `install` and `withdraw` update it."""
 
     def load(self) -> tuple[Cluster, bytes]:
         """Return the parsed configuration and the file's bytes. Raises ConfigError if the file is missing or unreadable."""
@@ -138,14 +138,13 @@ class Versions:
     def keep_in_force(self) -> None:
         """If the file was edited manually, save the unedited content (`in_force`) under its version number.
 
-        `config diff` compares the file with this copy, and a rollback restores this copy. Raises EffectError if the copy cannot
-        be written.
+        The copy is needed by `config diff` and for a rollback. Raises EffectError if the copy cannot be written.
         """
         with self._writing("keep") as target:
             self._keep_in_force(target, _present(target))
 
     def _keep_in_force(self, target: Path, current: bytes | None) -> int | None:
-        """If `current` differs from `in_force`, save a copy of `in_force` and return its version. Otherwise return None."""
+        """If the file's content `current` was edited by hand, save the unedited content and return its version, else None."""
         if not self.in_force or current == self.in_force:
             return None
         version = config_id(self.in_force).version
@@ -157,10 +156,10 @@ class Versions:
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
         """Validate `text` as the next corosync.conf of node `me`, and replace the file with it. `config` is the text's id.
 
-        If the file already contains this text, the file is only synced. `force` accepts a lower version and another cluster's
-        file. If the old file cannot be parsed, it is saved as `.unreadable` and replaced. Returns the fields for the log entry.
-        If a manual edit was overwritten, the field EDITED is the path of its backup. Raises ConfigError if the text must not be
-        installed, EffectError if it cannot be written.
+        If the file already contains this text, the file is only synced. With `force`, the text may have a lower version or
+        belong to another cluster. If the old file cannot be parsed, it is saved as `.unreadable` and replaced. Returns the
+        fields for the log entry. If a manual edit was overwritten, the field EDITED is the path of its backup. Raises
+        ConfigError if the text must not be installed, and EffectError if the file cannot be written.
         """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(self.path), 0, f"the text received is not that of version {config}")
@@ -189,9 +188,10 @@ class Versions:
         return tuple((key, value) for key, value in told.items() if value)
 
     def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
-        """Restore the saved version `previous` if the current file is still `config`; otherwise change nothing.
+        """Restore the saved version `previous` if the current file still has the id `config`; otherwise change nothing.
 
-        Returns facts for the log entry. Raises ConfigError if `previous` is not kept, EffectError if it cannot be written.
+        Returns the fields for the log entry. Raises ConfigError if there is no saved copy of `previous`, and EffectError if the
+        file cannot be written.
         """
         with self._writing("withdraw") as target:
             found = _parsed(_present(target))
@@ -259,7 +259,7 @@ def _present(target: Path) -> bytes | None:
 
 
 def _replace(target: Path, current: bytes | None, version: str, text: bytes) -> str:
-    """Save `current` under its version, then write `text`. Returns the name of the saved copy, or "" if no file existed."""
+    """Save the old content `current` as a copy, then write `text`. Returns the copy's name, or "" if no file existed."""
     if current is None:
         _put(target, target, text, files.Owner(FILE_MODE))
         return ""
@@ -306,7 +306,7 @@ def _readable(path: Path) -> tuple[bytes, float]:
 
 
 def _lock(descriptor: int, path: Path) -> None:
-    """Lock the directory until the descriptor is closed or the process ends. Raises OSError after LOCK_S."""
+    """Lock the directory until the descriptor is closed or the process ends. Raises OSError on timeout (LOCK_S)."""
     end = time.monotonic() + LOCK_S
     while True:
         try:

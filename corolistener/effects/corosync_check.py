@@ -16,7 +16,7 @@ from corolistener.errors import ConfigError
 LIMIT_S = 1.0
 """Timeout for running corosync, which can hang in a DNS lookup if a name server is down."""
 SILENT = (("to_stderr", "yes"), ("to_logfile", "no"), ("to_syslog", "no"))
-"""The `logging` section for `corosync -t`. With the original section, the test would log a misleading exit message."""
+"""The `logging` settings for `corosync -t`. With the file's own settings, the test would log a misleading exit message."""
 LEAST = (3, 1, 3)
 """The oldest corosync that this program works with."""
 VERSION = re.compile(r"version '(\d+)\.(\d+)\.(\d+)")
@@ -29,8 +29,10 @@ def program() -> str | None:
 
 
 def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
-    """Return the version of the installed corosync, None if it is not installed or does not print a version. Blocks. Raises
-    OSError, and subprocess.TimeoutExpired after `limit_s`."""
+    """Return the version of the installed corosync, or None if corosync is missing or prints no version.
+
+    Blocks. Raises OSError if corosync cannot be run, and subprocess.TimeoutExpired after `limit_s`.
+    """
     path = program()
     if path is None:
         return None
@@ -42,7 +44,8 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
 def worse(old: bytes, new: bytes) -> str:
     """Return the reason if corosync on this node would reject `new` but accept `old`, otherwise "". Blocks.
 
-    The result is also "" if corosync rejects both files, or if the test times out. These cases must not block a change.
+    The result is also "" if corosync rejects both files, or if the test times out. These cases must not prevent a configuration
+    change.
     """
     why = objection(new)
     with contextlib.suppress(ConfigError):  # `old` cannot be parsed

@@ -2,7 +2,7 @@
 
 Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. For each VM, the
 store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. The method `text` blocks, so the
-hypervisor calls it in a thread.
+hypervisor effect calls it in a thread.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class Definitions:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
 
     def use(self, named: Iterable[tuple[VmName, str]]) -> None:
-        """Mark each of these definitions as the newest of its VM, so that `_tidy` keeps it. The ledger refers to them."""
+        """Mark the definitions that the ledger refers to as the newest of their VMs, so that `_tidy` does not remove them."""
         with contextlib.suppress(RuntimeError):  # the store is already closed
             self._thread.submit(self._touch, tuple(named))
 
@@ -117,7 +117,7 @@ class Definitions:
         self._tidy(path)
 
     def _tidy(self, newest: Path) -> None:
-        """Remove all but the newest KEPT definitions of a VM. `use` ensures that the ledger's definition stays."""
+        """Remove all but the KEPT newest definitions of a VM. `use` keeps the ledger's definition among the newest."""
         with contextlib.suppress(OSError):
             others = [each for each in newest.parent.iterdir() if each.suffix == SUFFIX and each != newest]
             others.sort(key=lambda each: os.stat(each).st_mtime_ns, reverse=True)

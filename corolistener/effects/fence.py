@@ -1,9 +1,9 @@
-"""The effect of lanes `fence:NODE`: runs programs that power off a lost node (safety.md, "The argument", 5, agent).
+"""Runs the fence agents that power off a lost node, in the lanes `fence:NODE` (safety.md, "The argument", 5, agent).
 
-The programs follow the convention of fence-agents. They read options as lines `key=value` on stdin; one option is `action`.
-Exit status 0 is success. For `status`, 0 means on, 2 means off, and any other value means unknown. {node} and {name} in an
-option are replaced by the node's id and name. Options may contain passwords, so they are passed only on stdin, and are masked
-in the output.
+The agents follow the conventions of the package fence-agents. They read options as lines `key=value` on stdin; one option is
+`action`. Exit status 0 is success. For `status`, 0 means on, 2 means off, and any other value means unknown. {node} and {name}
+in an option are replaced by the node's id and name. Options may contain passwords, so they are passed only on stdin, and are
+masked in the output.
 
 The result "off" is accepted only if all knet links to the node are down, because a connected link shows that the node still
 runs. knet detects a dead link by pings, so a link can appear connected for a moment after the power-off. The links are
@@ -22,7 +22,7 @@ from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 
 LINK_S, LOOK_S = 5.0, 0.1
-"""How long a link may stay connected after the agent reports "off", and the interval between two checks of the link."""
+"""LINK_S: the seconds that a link may stay connected after the agent reports "off". LOOK_S: the seconds between checks."""
 END_S = 4.0
 """Maximum time needed to terminate a program after its timeout has expired (effects/programs)."""
 ON, OFF = 0, 2
@@ -40,7 +40,7 @@ class Agent(Protocol):
     """The settings of one fence agent.
 
     - `nodes`: the ids or names of the nodes that the agent can power off.
-    - `then`: "on" if a node is powered on again after it was fenced.
+    - `then`: "on" if the agent must power a node on again after fencing it.
     """
 
     @property
@@ -117,9 +117,9 @@ class FenceAgents:
     async def perform(self, action: Fence | CancelFence) -> Outcome:
         """Power a node off. Returns DONE if an agent reports "off" and all links to the node are down.
 
-        If configured, the node is then powered on again in the background. Cancelling a Fence action terminates the agent. The
-        agent may already have powered the node off. So the following CancelFence action powers the node on, if that is
-        configured. If all agents fail, raises EffectError with the error of each agent.
+        If the agent has `then = "on"`, the node is powered on again in the background. Cancelling a Fence action terminates the
+        agent. The agent may already have powered the node off, so the subsequent CancelFence action powers the node on if the
+        agent has `then = "on"`. If all agents fail, raises EffectError with the error of each agent.
         """
         node = action.node
         if isinstance(action, CancelFence):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """The mode and owner of a new file. `modified_ns` is its wall-clock modification time, None for now."""
+    """The mode and owner of a new file. `modified_ns` is the file's modification time; None means the current time."""
 
     mode: int
     uid: int | None = None
@@ -25,8 +25,10 @@ def owner_of(look: os.stat_result, keep_time: bool = False) -> Owner:
 
 
 def read(path: Path, most: int, follow: bool = True) -> tuple[bytes, os.stat_result]:
-    """Read a regular file of at most `most` bytes. Raises OSError, also for a symbolic link unless `follow`. O_NONBLOCK
-    prevents a pipe in the file's place from blocking the caller."""
+    """Read a regular file of at most `most` bytes. Raises OSError. Refuses a symbolic link unless `follow` is True.
+
+    The file is opened with O_NONBLOCK, so that the caller does not hang if the path is a named pipe.
+    """
     with naming(path), opened(path, os.O_RDONLY | os.O_NONBLOCK | (0 if follow else os.O_NOFOLLOW)) as descriptor:
         look = os.fstat(descriptor)
         if not stat.S_ISREG(look.st_mode):
@@ -100,7 +102,7 @@ def opened(path: Path, flags: int) -> Iterator[int]:
 
 @contextlib.contextmanager
 def naming(path: Path) -> Iterator[None]:
-    """Add the path to an OSError, because errors of calls on a descriptor do not contain it."""
+    """Add the path to an OSError, because errors from calls on a file descriptor contain no path."""
     try:
         yield
     except OSError as error:
@@ -109,5 +111,5 @@ def naming(path: Path) -> Iterator[None]:
 
 
 def words(error: OSError, path: Path) -> str:
-    """Return a human-readable error message: the file name (`path` if the error has no file name) and the system's reason."""
+    """Return an error message with the file name and the system's reason. Uses `path` if the error has no file name."""
     return f"{error.filename or path}: {error.strerror or error}"

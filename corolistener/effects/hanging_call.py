@@ -33,7 +33,7 @@ def started(function: Callable[[], T]) -> concurrent.futures.Future[T]:
 
 
 async def detached(function: Callable[[], T]) -> T:
-    """Run the function in a new thread and return its result. If cancelled, the function continues and its result is lost."""
+    """Run the function in a new thread and return its result. If the caller is cancelled, the function keeps running."""
     return await asyncio.wrap_future(started(function))
 
 

@@ -1,8 +1,8 @@
 """The file held.json lists what must be released if the daemon dies, such as the cloud IP and the service (safety.md, rule 4).
 
-The file lists these duties even if the node does not hold them now, because an unnecessary release succeeds at once. The file
-is in the run directory, so it disappears at a reboot, which also releases all duties. Reading the file requires no settings. A
-running daemon keeps the file locked, and removes it on a graceful leave.
+The file lists these items even if the node does not hold them now, because an unnecessary release is harmless and fast. The
+file is in the run directory, so it disappears at a reboot. That is safe, because a reboot releases everything. Reading the file
+requires no settings. A running daemon keeps the file locked, and removes it on a graceful leave.
 """
 
 import fcntl
@@ -24,7 +24,7 @@ class Held:
     - `address`, `prefix`, `device`: the cloud IP. Empty if no cloud IP is configured.
     - `invocation`: systemd's invocation id for this run of the daemon.
     - `orderly_ms`: the time allowed for an orderly stop of the service.
-    - `database`: the facts that are passed to the database hook.
+    - `database`: the settings that are passed to the database hook.
     """
 
     boot: str

@@ -1,6 +1,6 @@
 """Announces an IP address on the network three times, because some machines may miss the first frame.
 
-See behaviour, "Becoming master", step 1.
+See step 1 of "Becoming master" in the behaviour specification.
 """
 
 import asyncio
@@ -11,7 +11,8 @@ from corolistener.effects.addresses.links import Link
 from corolistener.effects.addresses.wire import Speaker
 
 AGAIN_MS = (100, 1000)
-"""Delays after which an announcement is repeated. A switch port or bridge that is still learning may miss the first frame."""
+"""Delays in ms after which an announcement is repeated. A switch port or bridge may drop the first frame while it is still in
+the learning state."""
 
 
 class Announcer:

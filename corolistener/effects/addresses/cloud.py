@@ -1,4 +1,4 @@
-"""The effect of lane `address`: puts the cloud IP on its device, or removes it."""
+"""Performs the actions of lane `address`: adds the cloud IP to its network device, or removes the IP."""
 
 import contextlib
 import errno
@@ -39,8 +39,9 @@ class Addresses:
     """Holds the cloud IP, announces it, and reports changes to its state.
 
     - `cloud`: the configured address. A HoldAddress action with a different address replaces this setting.
-    - `observe`: the callback for events. It can receive DeviceCame and AddressAppeared at any time, and AddressConflict and
-      AddressGone only while the address is held. AddressGone is reported once, and the address then no longer counts as held.
+    - `observe`: the callback for events. DeviceCame and AddressAppeared can be reported at any time. AddressConflict and
+      AddressGone are reported only while the address is held. AddressGone is reported once, and the address then no longer
+      counts as held.
 
     If `present` finds the address already on a device, the address counts as held only after the next HoldAddress. In the
     kernel's address list, a held address always comes after the node's own addresses (see `order`).
@@ -69,14 +70,14 @@ class Addresses:
         self._last, self._known = self._device(), self._copies()
 
     async def close(self) -> None:
-        """Stop announcing and watching. The address stays on its device."""
+        """Stop announcing the cloud IP, and stop watching for conflicts. The address is not removed from its device."""
         self._announcer.cancel()
         self._watch.close()
         self._speaker.close()
         await self._links.close()
 
     def configure(self, cloud: CloudAddress | None) -> None:
-        """Apply a new setting for the cloud IP. An address that is held stays until it is dropped."""
+        """Apply a new setting for the cloud IP. If the old address is held, it stays on its device until it is dropped."""
         if cloud != self._cloud:
             self._cloud, self._known = cloud, set()
             self._last = self._device()
@@ -140,7 +141,7 @@ class Addresses:
         return Outcome(Result.DONE, facts=_removed_from(elsewhere) if removed else (("absent", "yes"),))
 
     def _remove(self, there: Iterable[Address]) -> list[Link]:
-        """Remove these copies of an address. Returns the devices from which a copy was actually removed."""
+        """Remove the given address entries from their devices. Returns the devices from which an entry was actually removed."""
         removed = []
         for each in sorted(there, key=lambda each: (each.index, each.prefix)):
             link = self._links.at(each.index)
@@ -174,8 +175,8 @@ class Addresses:
         if now and (was is None or was.index != now.index):
             self._observe(DeviceCame())
         elif self._held and now and (was != now or failed_over) and now.running:
-            # Announce the address again: the cable was reconnected, a bridge took the MAC of a new port, or a bond failed over.
-            # The kernel does not announce the addresses of a bridge on top of a bond.
+            # Announce the address again, because the cable was reconnected, a bridge took the MAC of a new port, or a bond
+            # failed over. The kernel does not announce the addresses of a bridge on top of a bond.
             self._announcer.begin(ip_address(self._held.ip))
         there, known = self._copies(), self._known
         self._known = there
@@ -185,10 +186,10 @@ class Addresses:
                 self._observe(AddressAppeared(link.name, each.prefix))
 
     def _look_after(self, held: CloudAddress, link: Link | None) -> None:
-        """Make sure that the cloud IP is listed after the node's own addresses. Report AddressGone if it has disappeared."""
+        """Make sure that the cloud IP is listed after the node's own addresses. Report AddressGone if the IP is missing."""
         ip = ip_address(held.ip)
         if link and self._links.prefixes(link, ip):
-            with contextlib.suppress(OSError):  # if adding fails, the address is reported as gone below
+            with contextlib.suppress(OSError):  # if re-adding the address fails, the code below reports it as gone
                 if self._links.misplaced(link, ip, held.prefix):
                     self._links.place(link, ip, held.prefix)
                 else:

@@ -1,9 +1,9 @@
-"""Builds Ethernet frames that announce or query an address, and kernel filters for such frames from other machines. No I/O.
+"""Builds Ethernet frames that announce or query an address, and the kernel filters for receiving such frames. No I/O.
 
 An IPv4 announcement is a broadcast ARP request whose sender and target are the address itself (RFC 5227, 2.3 and 3). Every IP
 stack must process requests, but protections against cache poisoning often drop unsolicited replies. Linux ignores most changes
-to an ARP entry for one second after an update, but accepts such a request. Switches learn from the source of any frame. A
-request has another advantage: if a second machine has the address, that machine replies, and we detect the conflict.
+to an ARP entry for one second after an update, but accepts this kind of request. Switches learn the MAC address from any frame.
+A request has another advantage: if a second machine has the address, that machine replies, and we detect the conflict.
 
 An IPv6 announcement is an unsolicited neighbour advertisement to all nodes, with the override flag (RFC 4861, 7.2.6).
 
@@ -29,12 +29,12 @@ ALL_NODES = IPv6Address("ff02::1").packed
 
 
 def ethertype(ip: Ip) -> int:
-    """The EtherType of the neighbour protocol of this address: ARP, or IPv6 for neighbour discovery."""
+    """Return the EtherType for resolving this address: ARP for an IPv4 address, and IPv6 for an IPv6 address."""
     return ETHERTYPE_ARP if ip.version == 4 else ETHERTYPE_IPV6
 
 
 def announcement(ip: Ip, mac: bytes) -> bytes:
-    """The frame that announces `ip` at `mac` (6 bytes)."""
+    """Return the frame that announces that `ip` is at the MAC address `mac` (6 bytes)."""
     if isinstance(ip, IPv4Address):
         return _arp(mac, sender=ip.packed, target=ip.packed)
     body = struct.pack("!I", OVERRIDE) + ip.packed + TARGET_LINK_LAYER_ADDRESS + mac
@@ -63,7 +63,7 @@ def _icmp(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes)
     message = bytes((kind, 0, 0, 0)) + body
     pseudo = source + destination + struct.pack("!II", len(message), ICMPV6)
     message = message[:2] + struct.pack("!H", _checksum(pseudo + message)) + message[4:]
-    hop_limit = 255  # receivers ignore a lower hop limit, because the packet might have come through a router
+    hop_limit = 255  # receivers ignore a packet with a lower hop limit, because a router may have forwarded it
     packet = struct.pack("!IHBB", 6 << 28, len(message), ICMPV6, hop_limit) + source + destination + message
     return b"\x33\x33" + destination[12:] + mac + struct.pack("!H", ETHERTYPE_IPV6) + packet
 
@@ -91,8 +91,8 @@ def foreign(ip: Ip, interface: int) -> bytes:
     """Return a BPF filter that accepts frames in which another machine claims `ip`. `interface` is the device index.
 
     Our own frames never reach the filter, because a socket that is bound to one protocol receives only incoming frames. The
-    filter rejects frames of a VLAN that is not configured here, because they belong to another network. It recognizes such
-    frames by the mark PACKET_OTHERHOST, because the kernel has already removed their VLAN tag.
+    filter rejects frames of a VLAN that is not configured here, because they belong to another network. The filter recognizes
+    such frames by the mark PACKET_OTHERHOST, because the kernel has already removed their VLAN tag.
     """
     address = struct.unpack(f"!{len(ip.packed) // 4}I", ip.packed)
     if ip.version == 4:

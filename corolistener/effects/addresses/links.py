@@ -1,8 +1,9 @@
 """Caches the network devices and addresses that the kernel reports, and adds or removes addresses.
 
-Notifications have their own socket. On a shared socket, another program's notification with our sequence number could be
-mistaken for our answer. Reading never waits, so a caller that needs the newest state calls `read` first. The kernel queues the
-notification of a change before it acknowledges the request, but may report a new IPv6 address later.
+Notifications and answers use separate sockets. On a shared socket, a notification that another program caused could have our
+sequence number and be mistaken for our answer. Lookups read cached data, so a caller that needs the newest state must call
+`read` first. The kernel queues the notification of a change before acknowledging the request. The exception is a new IPv6
+address, which may be reported later.
 """
 
 import asyncio
@@ -94,7 +95,7 @@ class Links:
         return {each for each in self._addresses if each.raw == ip.packed}
 
     def misplaced(self, link: Link, ip: Ip, prefix: int) -> bool:
-        """Whether the cloud IP must be re-added to restore its order after the node's own addresses (see `order`)."""
+        """Return whether the cloud IP must be re-added, so that it is listed after the node's own addresses (see `order`)."""
         return order.misplaced(self._addresses, _plain(link, ip, prefix))
 
     def place(self, link: Link, ip: Ip, prefix: int) -> bool:
@@ -127,7 +128,7 @@ class Links:
             try:
                 self._requests.route(link.index, ip, prefix)
             except OSError as refused:
-                if refused.errno not in (errno.EEXIST, errno.ENETDOWN):  # ENETDOWN: retried when the device is up
+                if refused.errno not in (errno.EEXIST, errno.ENETDOWN):  # ENETDOWN: retried once the device comes up
                     raise
 
     def add(self, link: Link, ip: Ip, prefix: int) -> bool:

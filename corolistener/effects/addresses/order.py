@@ -1,13 +1,13 @@
 """Rules for ordering the node's addresses so that the cloud IP is not used as a source address (decisions/0019).
 
-Linux takes the source address of an IPv4 connection from the matching subnet route, which names the address that created the
-route. If no such route matches, Linux uses the first address of the device. If a device has two addresses in the same subnet,
-the later address is secondary. A secondary address creates no route, and is removed together with the primary address unless
-promote_secondaries is set.
+Linux takes the source address of an IPv4 connection from the matching subnet route. That source is the address for which the
+kernel created the route. If no such route matches, Linux uses the first address of the device. If a device has two addresses in
+the same subnet, the later address is secondary. A secondary address creates no route, and is removed together with the primary
+address unless promote_secondaries is set.
 
 So if the node has its own address in the cloud IP's subnet, the cloud IP is added as a secondary address. Otherwise the cloud
-IP is added as /32 (ALONE), so that a later address of the node in that subnet does not become secondary. IPv6 addresses have no
-such order. An IPv6 cloud IP is marked as deprecated, which has the same effect.
+IP is added as /32 (ALONE). If the node later gets its own address in that subnet, that address can then be primary. IPv6
+addresses have no such order. An IPv6 cloud IP is marked as deprecated, which also prevents its use as a source address.
 """
 
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ class Address:
     peer: bytes
 
     def covers(self, other: "Address") -> bool:
-        """Whether the subnet of this address contains the subnet of the other one."""
+        """Return whether the subnet of this address contains the subnet of the other address."""
         if len(self.peer) != len(other.peer) or self.prefix > other.prefix:
             return False
         host_bits = 8 * len(self.peer) - self.prefix
@@ -60,7 +60,8 @@ def leads(address: Address, traits: Traits) -> bool:
 def prefix(there: Addresses, cloud: Address) -> int:
     """The prefix length with which the cloud IP must be added. `cloud` has the configured length.
 
-    The kernel refuses addresses of different scopes in one subnet of a device, so the cloud IP also gets /32 in that case.
+    An IPv4 cloud IP keeps the configured length only if the device has a global address in the same subnet. Otherwise the
+    length is /32. The scope matters because the kernel refuses addresses of different scopes in one subnet of a device.
     """
     if len(cloud.raw) != IPV4_BYTES:
         return cloud.prefix

@@ -3,10 +3,10 @@
 We do not use pyroute2 here. A request with pyroute2 took 2 to 6 ms after the process had been idle for half a second, mostly
 because of cold CPU caches. The daemon is idle like that before every takeover. This module needs two system calls.
 
-The kernel carries a request out and queues its answer before send() returns, so nothing here waits for an answer. A missing
-answer has been lost, and reading it fails (ENOBUFS or EAGAIN). send() itself may wait for the kernel's lock on the network
-configuration: usually for 0.02 ms. We measured at most 3 ms, while 300 devices were being deleted. Every program has this wait,
-and no socket timeout limits it.
+The kernel carries a request out and queues its answer before send() returns, so nothing here waits for an answer. If no answer
+is queued, the answer was lost, and the read fails (ENOBUFS or EAGAIN). send() itself may wait for the kernel's lock on the
+network configuration: usually for 0.02 ms. We measured at most 3 ms, while 300 devices were being deleted. No program can avoid
+this wait, and socket timeouts do not apply to it.
 """
 
 import os
@@ -17,7 +17,7 @@ from enum import Enum
 
 from corolistener.effects.addresses.frames import Ip
 
-SOL_NETLINK, CAP_ACK, EXT_ACK = 270, 10, 11  # linux/netlink.h; Python's socket module does not name them
+SOL_NETLINK, CAP_ACK, EXT_ACK = 270, 10, 11  # constants from linux/netlink.h that Python's socket module does not define
 HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port."""
 ADDRESS = struct.Struct("=BBBBI")
@@ -49,13 +49,13 @@ class Verb(Enum):
 
 
 def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: bytes = b"") -> bytes:
-    """Encode a request that adds `ip` to the device `index`, or removes it. The answer repeats `number` (32 bits).
+    """Encode a request that adds `ip` to the device `index`, or removes `ip`. `number` is a 32-bit sequence number.
 
     `peer`: the other end, if the address is point-to-point.
 
-    For IPv6, duplicate address detection is skipped, because it would make the address unusable for a second. The address is
-    also marked as deprecated, so that the node's own connections do not use it as their source. Such connections would break
-    when the address moves. An IPv4 address is used as a source only if it is the first address in its subnet.
+    For IPv6, duplicate address detection is skipped, because that check would make the address unusable for a second. The
+    address is also marked as deprecated, so that the node's own connections do not use it as their source. Such connections
+    would break when the address moves. An IPv4 address is used as a source only if it is the first address in its subnet.
     """
     family, flags = (socket.AF_INET, 0) if ip.version == 4 else (socket.AF_INET6, NODAD)
     body = (
@@ -71,8 +71,8 @@ def request(verb: Verb, index: int, ip: Ip, prefix: int, number: int, peer: byte
 def route(index: int, ip: Ip, prefix: int, number: int) -> bytes:
     """Encode a request that adds a route to the IPv4 subnet of `ip` on the device `index`, with `ip` as source.
 
-    The route equals the kernel's own route for an address with this prefix length, but has the lowest priority. The kernel
-    removes the route together with `ip`, or when the device goes down.
+    The route is the same as the route that the kernel creates for an address with this prefix length, but has the lowest
+    priority. The kernel removes the route together with `ip`, or when the device goes down.
     """
     subnet = int.from_bytes(ip.packed) >> 32 - prefix << 32 - prefix
     body = ROUTE.pack(socket.AF_INET, prefix, 0, 0, MAIN_TABLE, BY_ADDRESS, ON_LINK, UNICAST, 0)
@@ -116,7 +116,7 @@ def refusal(answer: bytes, number: int) -> OSError | None:
 
 
 def _explanation(answer: bytes) -> str:
-    """The kernel's own error text. It follows the header, the error code, and the header of the request (CAP_ACK)."""
+    """Return the kernel's error text. In the answer, the text follows the header, the error code and the request's header."""
     at = HEADER.size + 4 + HEADER.size
     while at + ATTRIBUTE.size <= len(answer):
         length, kind = ATTRIBUTE.unpack_from(answer, at)
@@ -143,15 +143,15 @@ class Requests:
         self._socket.close()
 
     def ask(self, verb: Verb, index: int, ip: Ip, prefix: int, peer: bytes = b"") -> None:
-        """Carry out one request. Raises OSError with the kernel's message if it was refused or not answered."""
+        """Carry out one request. Raises OSError with the kernel's message if the request was refused or not answered."""
         self._carry_out(lambda number: request(verb, index, ip, prefix, number, peer))
 
     def route(self, index: int, ip: Ip, prefix: int) -> None:
-        """Make a subnet reachable (see `route`). Raises OSError like `ask`."""
+        """Add a route to the IPv4 subnet of `ip` on the device `index`. Raises OSError if the request fails."""
         self._carry_out(lambda number: route(index, ip, prefix, number))
 
     def promote(self, index: int) -> None:
-        """Keep the other addresses of the device `index` when one is removed (see `promotion`). Raises OSError like `ask`."""
+        """Make the device `index` keep its secondary addresses when the primary is removed. Raises OSError on failure."""
         self._carry_out(lambda number: promotion(index, number))
 
     def _carry_out(self, request: Callable[[int], bytes]) -> None:

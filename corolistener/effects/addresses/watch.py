@@ -14,7 +14,7 @@ from corolistener.effects.addresses.links import Link
 from corolistener.effects.addresses.wire import Listener, Speaker
 
 QUIET_S = 1.0
-"""After a conflict, the kernel drops further conflicting frames for this time, so that a flood of them costs us nothing."""
+"""Seconds after a conflict during which the kernel drops further conflicting frames, so that a flood causes no load."""
 
 
 class Watch:
@@ -58,7 +58,7 @@ class Watch:
         self._asking = asyncio.get_running_loop().call_later(self._ask_s, self._ask)
 
     def end(self) -> None:
-        """Stop watching: we no longer hold the address, so another machine may use it."""
+        """Stop watching for conflicts. This node no longer holds the address, so another machine may use the address."""
         for timer in (self._asking, self._quiet):
             if timer:
                 timer.cancel()

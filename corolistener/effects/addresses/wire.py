@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from corolistener.effects.addresses.frames import DEAF
 
-SO_ATTACH_FILTER = 26  # asm-generic/socket.h; Python's socket module does not name it
+SO_ATTACH_FILTER = 26  # a constant from asm-generic/socket.h that Python's socket module does not define
 HEARD_BYTES = 8192
 LONGEST = 128
 
@@ -34,7 +34,7 @@ class Speaker:
 
 
 class Listener:
-    """Receives the incoming frames of one protocol that pass a filter. The filter rejects everything until `listen`."""
+    """Receives the incoming frames of one protocol that pass a filter. All frames are rejected until `listen` is called."""
 
     def __init__(self, protocol: int, heard: Callable[[bytes], None]) -> None:
         self._protocol, self._heard = protocol, heard
