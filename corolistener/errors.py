@@ -6,7 +6,7 @@ CorolistenerError
 |-- PeerError           an invalid message from another node: counted, never fatal
 |-- EffectError         an action on the system failed: caught in the action's lane, and reported as a failed Finished event
 |-- RequestRefused      a request of an operator is refused: the code is stable, the text may change
-`-- InvariantViolation  a bug of ours: the journal is saved, and no more decisions are made
+`-- InvariantViolation  a bug in corolistener: the journal is saved, and no more decisions are made
 
 Any other exception is a bug.
 """

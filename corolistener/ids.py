@@ -16,4 +16,4 @@ Instant = NewType("Instant", int)
 """A time in ms on this node's CLOCK_BOOTTIME. Times of different nodes cannot be compared."""
 
 Ticket = NewType("Ticket", int)
-"""The id of one request to an effect. Exactly one `Finished` event reports the outcome of each request."""
+"""The id of one action that the core has requested. Exactly one `Finished` event reports the outcome of each action."""

@@ -1,8 +1,8 @@
 """Reads, creates and installs the secret key that all nodes share.
 
-The shared key is corolistener's own key (`corolistener config keygen`) if that file exists, otherwise corosync's authkey. The
-authkey is already the same on every node if corosync encrypts. Both are raw bytes. A key that other users can read or replace
-is refused. All functions block.
+The shared key is corolistener's own key (`corolistener config keygen`) if that file exists, otherwise corosync's authkey. If
+corosync encrypts its traffic, every node already has the same authkey. Both files contain raw bytes. A key that other users can
+read or replace is refused. All functions block.
 
 During a rotation (effects/rotation), the new key is also in FILE.next, and the old key in FILE.previous. Both keys are valid
 until the rotation ends.
@@ -22,7 +22,7 @@ from corolistener.wire.pull import KEY_MOST, Key
 OWN_KEY = Path("/etc/corolistener/key")
 AUTHKEY = Path("/etc/corosync/authkey")
 KEY_PATHS = (OWN_KEY, AUTHKEY)
-"""The paths where keys are searched; the first that exists is used."""
+"""The possible paths of the shared key. The first existing file is used."""
 KEY_BYTES = {"key": 32, "authkey": 256}
 """Size of a new key in bytes. corosync requires an authkey of at least 128 bytes."""
 KEY_LEAST = 16
@@ -49,7 +49,7 @@ def load_key(paths: Sequence[Path] = KEY_PATHS) -> bytes:
 def keygen(path: Path = OWN_KEY, force: bool = False) -> None:
     """Create a new key, readable only by its owner. Raises RequestRefused (exists), EffectError.
 
-    `force` replaces the existing key. Nodes with the new key and nodes with the old one cannot pull from each other.
+    `force` replaces the existing key. After that, `config pull` fails between nodes that have different keys.
     """
     try:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -103,7 +103,7 @@ def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
 
 
 def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
-    """Return a new key for each existing key. Raises ConfigError.
+    """Return a replacement for each existing key, for a key rotation. Raises ConfigError.
 
     If a rotation is unfinished, its new key is reused. Otherwise the new key is random.
     """

@@ -1,13 +1,13 @@
 """Stores this node's replica of the ledger in an SQLite file. All calls block, and must come from the same thread.
 
-One table contains rows by kind and key, each with a checksum. The version is one of the rows and changes in the same
-transaction. Each `write` is atomic, even if the power fails.
+One table contains rows by kind and key, each with a checksum. The ledger version is also a row, and is updated in the same
+transaction as the data. Each `write` is atomic, even if the power fails.
 
-journal_mode WAL with synchronous FULL: a commit is one append to the log and one fsync, and is then durable. In SQLite's
-default mode, DELETE, the removal of the journal is the commit, and FULL does not sync the directory after it. A power loss soon
+We use journal_mode WAL with synchronous FULL, so a durable commit needs only one append and one fsync. In SQLite's
+default mode, DELETE, a transaction commits by removing the journal, and FULL does not sync that removal. A power loss soon
 afterwards can bring the journal back and undo an acknowledged commit. In that mode, only synchronous EXTRA prevents this, and
-it needs four times as many syncs. locking_mode EXCLUSIVE: the only writer needs no shared memory, and no program that reads the
-file can block it.
+it needs four times as many syncs. We use locking_mode EXCLUSIVE, so SQLite needs no shared memory, and other readers of the
+file cannot block our writes.
 """
 
 import contextlib
@@ -48,7 +48,7 @@ corolistener versions ignore this table."""
 LOCK_S = 2.0
 """How long to wait for an earlier process that still has the file locked."""
 DAMAGES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_FORMAT, sqlite3.SQLITE_ERROR}
-"""SQLite errors that mean damage. Our statements cause SQLITE_ERROR if the table is missing."""
+"""SQLite errors that indicate a damaged file. SQLITE_ERROR is included, because a missing table causes that error."""
 T = TypeVar("T")
 
 
@@ -75,10 +75,11 @@ class LedgerFile:
         self._version = Version()
 
     def recall(self) -> LedgerRecalled:
-        """The ledger in the file. It is empty if there is no file, or if the file was damaged and has been set aside.
+        """Read the ledger. Returns an empty ledger if there is no file, or if the file was damaged and has been set aside.
 
-        A node that has lost its replica gets the ledger from the other nodes. That is safe as long as a majority without this
-        node still has the committed changes. Losing a replica counts as one failure, like the loss of a disk.
+        A node that has lost its replica gets the ledger from the other nodes. That is safe as long as a majority of the
+        cluster, not counting this node, still has the committed changes. Losing a replica counts as one failure, like the loss
+        of a disk.
 
         Raises ConfigError for a newer schema. Raises EffectError if reading fails and the file may exist, for example if
         another process has locked it or the disk does not respond. Starting with an empty ledger in that case could discard
@@ -107,7 +108,7 @@ class LedgerFile:
     def _recall_from_copy(self) -> LedgerRecalled:
         """Read the ledger from a temporary copy, because SQLite cannot read a WAL file without write access.
 
-        The database is closed first, because copying opens and closes the file, and that would drop SQLite's locks.
+        The database is closed first, because the copy operation closes a descriptor of the file, which drops SQLite's locks.
         """
         self.close()
         with tempfile.TemporaryDirectory() as scratch:
@@ -179,8 +180,9 @@ class LedgerFile:
     def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
         """Write the metadata table: the ledger versions that other nodes have reported, and the file's identity marks.
 
-        The marks reveal a restored or cloned file. They are updated only when the whole ledger is written, so such a file stays
-        untrusted until the ledger has been fetched from other nodes. A file from an older corolistener gets its marks at once.
+        A restored or cloned file no longer matches its marks. The marks are updated only when the whole ledger is written, so
+        such a file stays untrusted until the ledger has been fetched from other nodes. A file from an older corolistener has no
+        marks, and gets them at the first write.
         """
         db.execute(BESIDE)
         if action.whole or not _beside(db)[0].file:
@@ -248,7 +250,7 @@ class LedgerFile:
     def _create(self) -> None:
         """Create a file with an empty ledger.
 
-        The file is removed on failure, so an existing file without the ledger table can always be treated as damaged.
+        If the creation fails, the file is removed. So a file that exists but lacks the ledger table must be damaged.
         """
         with files.opened(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
             pass
@@ -277,7 +279,7 @@ class LedgerFile:
     def _ours(self) -> tuple[int, int]:
         """Set the file's mode to 0600 and return its device and inode.
 
-        Raises Damaged unless it is a regular file that we own.
+        Raises Damaged unless the file is a regular file that we own.
         """
         look = os.lstat(self.path)
         if not stat.S_ISREG(look.st_mode) or look.st_uid != os.geteuid():

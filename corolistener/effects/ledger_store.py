@@ -1,7 +1,7 @@
-"""The effect of lane `store`: keeps this node's replica of the ledger on disk, where it survives a power loss.
+"""The effect of lane `store`: writes this node's replica of the ledger to disk, so that it survives a power loss.
 
 The calls run in a separate thread, one after the other. So a hanging disk cannot block the daemon, and a delayed write cannot
-overwrite a newer write. After a failure or a timeout, the whole ledger is written.
+overwrite a newer write. After a failure or a timeout, the next write stores the whole ledger instead of only a change.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ Aside = Callable[[Path, str], None]
 
 
 class Memory:
-    """Stores the ledger in a directory. If a file is set aside, the callback `aside` gets its new path and the reason."""
+    """Stores the ledger in a directory. The callback `aside` gets the new path of a rejected ledger file, and the reason."""
 
     def __init__(self, directory: str, aside: Aside) -> None:
         self._file, self._aside = LedgerFile(Path(directory)), aside

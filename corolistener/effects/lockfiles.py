@@ -1,9 +1,9 @@
-"""The effect of lane `lock`: manages the lock files that allow VMmanager to start here, or show that it was relocated here.
+"""The effect of lane `lock`: manages the lock files that allow VMmanager to start here or mark VMmanager as relocated.
 
 The directory is /tmp by default, so any user can create a file with the name of a lock before we do. A valid lock file is a
-regular file that our user owns. It contains one line of JSON with this node's id and the current boot id. This node's older
-locks are removed. Any other file is renamed to `NAME.aside-N`, because an administrator may want to inspect it. Such a file is
-never opened or removed, and links are not followed.
+regular file that our user owns. It contains one line of JSON with this node's id and the current boot id. This node's lock
+files from earlier boots are removed. Any other file with a lock's name is renamed to `NAME.aside-N`, because an administrator
+may want to inspect it. Such a file is never opened or removed, and links are not followed.
 
 Nothing is synced to the disk, because a lock is valid only in this boot and must not survive a crash.
 
@@ -52,7 +52,7 @@ class LockFiles:
         self.cleared: Facts = ()
 
     async def open(self) -> None:
-        """Clear files that an earlier boot or another program left. If that fails, the daemon still starts."""
+        """Clear the lock paths of files from earlier boots or other programs. If that fails, the daemon still starts."""
         try:
             self.cleared = await self.clear_stale()
         except EffectError as error:
@@ -63,7 +63,7 @@ class LockFiles:
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def perform(self, action: TakeLock | ReleaseLock) -> Outcome:
-        """Carry out one action of lane `lock`. Raises EffectError with a remedy."""
+        """Carry out one action of lane `lock`. Raises EffectError, whose message suggests a fix."""
         path = self._path(action.lock)
         match action:
             case TakeLock():
@@ -173,7 +173,7 @@ def _swap(path: str, aside: str, content: bytes) -> Facts | None:
     """Create a file at `aside` and atomically swap it with `path`, so that no other process can create `path` in between.
 
     Returns None if the swap failed, because `path` no longer exists or because the file system cannot swap names (NFS, old
-    ZFS). In the second case, `path` is renamed to `aside`.
+    ZFS). On such a file system, `path` is renamed to `aside` instead.
     """
     facts = _create(aside, content)
     code = _exchange(aside, path)

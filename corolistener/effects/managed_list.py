@@ -1,5 +1,6 @@
-"""Writes the list of managed VMs and disks. libvirt's hook (vmmgr_hooks/libvirt/qemu) reads it even if no daemon runs. A
-superfluous line only causes an unnecessary request to the daemon. A missing line lets a VM start without a check."""
+"""Writes the list of managed VMs and disks. libvirt's hook (vmmgr_hooks/libvirt/qemu) reads the list even if no daemon runs. An
+extra line is harmless: the hook only sends an unnecessary request to the daemon. A missing line lets a VM start without a
+check."""
 
 from collections.abc import Iterable
 from pathlib import Path

@@ -2,7 +2,7 @@
 
 | event | detected by |
 |---|---|
-| a backup is unpacked, or the file is copied | the inode and its generation, which no copy keeps |
+| a backup is unpacked, or the file is copied | the inode and its generation, which differ in a copy |
 | the content is copied into the existing file | the counter beside the directory has a newer version |
 | the disk is copied to another machine | machine-id, and the machine's own UUID |
 | the whole disk is reset (snapshot of a virtual machine) | the versions recorded by other nodes (core/ledger/witnesses) |
@@ -48,7 +48,8 @@ class Marks(NamedTuple):
 def marks_of(path: Path, serial: str) -> Marks:
     """The current marks of the file at `path`. Raises OSError.
 
-    Do not call this while this process has the file locked: closing any descriptor of a file drops all its locks.
+    Do not call this function while the process has the file locked: closing any descriptor of a file drops the process's locks
+    on that file.
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
@@ -122,7 +123,7 @@ class Counter:
         return "", Version()
 
     def contradicts(self, version: Version, serial: str) -> str:
-        """Compare a ledger's version and serial with the counter. Returns why the ledger is outdated or foreign, or ''."""
+        """Compare a ledger's version and serial with the counter file. Returns a description of the mismatch, or ''."""
         known, newest = self.read()
         if known and serial and known != serial:
             return "it is not the ledger that this node wrote"

@@ -1,8 +1,8 @@
 """Resolves ring addresses to IP addresses, even if the name server is down. The name server may be a VM of this cluster.
 
-corosync resolves the names in its file only when it starts or reloads, and then caches the addresses. So addresses from
-corosync are preferred. The system resolver is queried for all names in parallel. If a name is still unresolved after LOOK_UP_S,
-the last successful result for that name is used.
+corosync resolves the names in its file only when it starts or reloads, and then caches the addresses. So this module prefers
+the addresses that corosync has cached. Queries to the system resolver run in parallel. If a name is still unresolved after
+LOOK_UP_S, the last successful result for that name is used.
 """
 
 import ipaddress
@@ -41,7 +41,7 @@ def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str,
 
 
 def unresolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
-    """Return the names that do not resolve in time. Such names would block corosync, which resolves all names at a reload."""
+    """Return the names that do not resolve in time. corosync would hang on such a name when it reloads its configuration."""
     end = time.monotonic() + within_s
     asked = {name: started(partial(_asked, name)) for name in addresses if name and address_of(name) is None}
     return [name for name, answer in asked.items() if not _until(end, answer)]
@@ -68,7 +68,7 @@ def names_of_corosync() -> dict[str, Found]:
 
 
 def address_of(text: str) -> Address | None:
-    """The IP address without the interface suffix of a link-local address, None if `text` is not an address."""
+    """Parse an IP address, and drop the interface suffix of a link-local address. Returns None if `text` is no IP address."""
     try:
         return ipaddress.ip_address(text.partition("%")[0])
     except ValueError:

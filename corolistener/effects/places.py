@@ -34,16 +34,16 @@ LISTED = 5
 def prepare_state(directory: str) -> str | None:
     """Create the state directory, private to its owner. Returns a message if its mode was corrected. Blocks.
 
-    If other users can only read the directory, its mode is corrected. If other users can write to the directory, it is
-    rejected, because it could contain planted files. Raises ConfigError in that case, and MissingError if the directory cannot
-    be created.
+    If other users have only read access, the mode is corrected. If other users have write access, the directory is rejected,
+    because they could have planted files in it. Raises ConfigError in that case, and MissingError if the directory cannot be
+    created.
     """
     path = Path(directory)
     trust.require(path)
     try:
         path.mkdir(mode=PRIVATE, parents=True, exist_ok=True)
         mode = stat.S_IMODE(os.stat(path).st_mode)
-        if mode & trust.OTHERS_WRITE:  # `trust` accepts a sticky directory, but the state needs a private one
+        if mode & trust.OTHERS_WRITE:  # stricter than `trust`, which accepts writable sticky directories
             raise ConfigError(
                 directory,
                 0,
@@ -111,7 +111,7 @@ def stranger(path: Path) -> str | None:
 
 
 def judged(look: os.stat_result, path: Path) -> str | None:
-    """Like `stranger`, but checks a given `lstat` result. Rejects hard links, because our own files never have any."""
+    """Return why the file with this `lstat` result may be planted, or None. Hard links are suspect, because we create none."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")
         return f"there is {kind} in its place, owned by {trust.user(look.st_uid)}: remove {path}"

@@ -1,6 +1,6 @@
 """Checks every few seconds whether this node could act as master, to find problems before a takeover (safety.md, rule 17).
 
-Each check tests a precondition of the real action: a file can be created in the directories, the device exists, the hook can be
+Each check tests a requirement of the master role: a file can be created in the directories, the device exists, the hook can be
 executed. The checks run in a separate thread, because a hanging disk is one of the problems that they find.
 """
 
@@ -24,7 +24,7 @@ HANGS_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """The directories, device and programs that a master needs on this node. `device` is '' if no cloud IP is configured."""
+    """The directories, network device and programs that a master needs. `device` is '' if no cloud IP is configured."""
 
     directories: tuple[tuple[str, str], ...]
     """The purpose and path of each directory in which a master creates files."""
@@ -43,7 +43,7 @@ class Probes:
     """Periodically checks whether this node could act as master.
 
     - `observe`: is called with the result of each check in `run`.
-    - `known`: returns problems that other components have found. They are added to each result.
+    - `known`: returns problems that other components have found. These problems are added to each result.
     """
 
     def __init__(self, needs: Needs, observe: Callable[[Event], None], known: Callable[[], tuple[str, ...]] = tuple) -> None:

@@ -1,4 +1,4 @@
-"""Runs programs for effects (hooks, fence agents), reads their stderr, and terminates them with their child processes.
+"""Runs external programs (hooks, fence agents), reads their stderr, and terminates them with their child processes.
 
 A program runs in its own session, with a minimal environment and no terminal. It inherits neither our file descriptors nor our
 protection from the OOM killer. Its stdout is discarded. The program must exit, but may leave background processes running. If
@@ -45,7 +45,7 @@ class Programs:
     ) -> "Program":
         """Run a program to completion, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
 
-        Even if this call is cancelled, it waits for the program to exit and then calls `ended`.
+        The callback `ended` is called after the program has exited, even if this call is cancelled.
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
@@ -86,7 +86,7 @@ class Programs:
 
 
 def remedy(error: OSError, table: str) -> str:
-    """Explain why a program cannot be run, with a remedy. `table` is the section of the settings that names the program."""
+    """Explain why a program cannot be run, and how to fix that. `table` is the settings section that names the program."""
     known = REMEDIES.get(error.errno or 0)
     if known is None:
         return f"cannot be run: {error.strerror}"
@@ -185,7 +185,7 @@ class Program:
 
 
 def _expose(pid: int) -> None:
-    """Remove the protection from the OOM killer, which a program inherits from our unit."""
+    """Allow the OOM killer to kill a program. The program would otherwise inherit the protection of our systemd unit."""
     try:
         with open(f"/proc/{pid}/oom_score_adj", "w") as setting:
             setting.write("0")
@@ -225,7 +225,7 @@ async def _outlast(task: "asyncio.Task[Program]") -> None:
 
 @contextmanager
 def _readable(content: bytes) -> Iterator[int]:
-    """A descriptor from which a child process reads `content`. Unlike a pipe, it never blocks the writer."""
+    """Return a descriptor from which a child process reads `content`. It is not a pipe, because a full pipe would block us."""
     descriptor = os.memfd_create("facts")
     try:
         os.write(descriptor, content)

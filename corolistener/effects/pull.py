@@ -1,13 +1,13 @@
 """`config pull`: fetches the newest corosync.conf from the other nodes before corosync starts. The protocol: wire/pull.
 
-A returning node queries every other node in its own file, on all ring addresses at once. It takes the highest version among the
-answers that are authenticated with the shared key. If no node answers in time, corosync starts with the present file: when all
-nodes start together, it is normal that there is no cluster yet.
+A node that rejoins the cluster queries all other nodes in its local corosync.conf, on all ring addresses at once. Answers must
+be authenticated with the shared key. The answer with the highest version wins. If no node answers in time, corosync starts with
+the local file. This is normal when all nodes start together.
 
-A new node has neither file nor key. It asks one member (`--from`). To authenticate, the new node needs either a copy of the key
-or a token that `corolistener node add` printed on that member. If a token is used, the member sends the keys, but only once.
-The token proves that the operator wants this machine to join. So any earlier file, such as the distribution's default, is saved
-as an old version and replaced, even if it belongs to another cluster.
+A new node has no corosync.conf and no key. It asks one member (`--from`). To authenticate, the new node needs either a copy of
+the key or a token that `corolistener node add` printed on that member. If a token is used, the member sends the keys, but only
+once. The token proves that the operator wants this machine to join. So any earlier file, such as the distribution's default, is
+saved as an old version and replaced, even if it belongs to another cluster.
 """
 
 import asyncio
@@ -41,11 +41,11 @@ TIMEOUT_S = 5.0
 DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
-"""The error if the connection closes without a reply. The other node may still have made a requested change to the nodelist."""
+"""Error text for a connection that closed without a reply. The other node may have changed the nodelist nevertheless."""
 
 
 class Pulled(Enum):
-    """The result of a pull. Only REFUSED needs an administrator."""
+    """The result of `config pull`. An administrator must intervene only if the result is REFUSED."""
 
     INSTALLED = "installed"
     CURRENT = "current"
@@ -66,7 +66,7 @@ class Newcomer:
     corosync: str
 
     def named(self, asks_from: str) -> wire.Newcomer:
-        """Convert to the wire format. `asks_from` is the ring address if `ring` is empty."""
+        """Convert to the wire format. If `ring` is empty, `asks_from` is used as the ring address."""
         own = tuple(map(str, sorted(own_addresses(), key=str)))[: wire.OWN_MOST]
         return wire.Newcomer(self.ring or (asks_from,), own, self.name, self.corosync, int(time.time() * 1000))
 
@@ -80,7 +80,7 @@ class Pull:
     - `source`: if set, only this address is asked, instead of the addresses in `conf`.
     - `token`: a join token that `node add` has printed.
     - `force`: if True, an older file or another cluster's file is accepted.
-    - `me`: this node's id, if it cannot be derived from the machine's addresses.
+    - `me`: this node's id. Needed only if the id cannot be derived from the machine's addresses.
     - `settings`: if set, the settings file of `source` is also fetched and written to this path. An existing file is kept as
       `.old`.
     - `newcomer`: asks the member to add this machine to the nodelist. Requires a token. If `newcomer.ring` is empty, the source
@@ -112,8 +112,8 @@ class Answered:
     - `text`, `id`: the content and the id of that node's corosync.conf.
     - `here`: this machine's node id in that file.
     - `keys`: the shared keys that were sent with the answer.
-    - `ahead_s`: the minimum number of seconds by which that node's clock is ahead of ours (negative if behind). It is 0 if the
-      round-trip time can explain the difference.
+    - `ahead_s`: the minimum number of seconds by which that node's clock is ahead of ours (negative if behind). The value is 0
+      if network delay can explain the measured difference.
     - `hears`: the nodes from which corosync on that node receives packets.
     """
 
@@ -205,8 +205,8 @@ def compare(wanted: Pull) -> PullResult:
 def ask_removal(wanted: Pull, me: NodeId) -> None:
     """Ask a member to remove this node from the nodelist.
 
-    The request goes to `wanted.source` if set, otherwise to each other node in turn until a request succeeds. If the request is
-    authenticated with a token, it can remove only a node that added itself with a join request.
+    The request goes to `wanted.source` if set, otherwise to each other node in turn until a request succeeds. A token
+    authorizes the removal only if the node had added itself to the nodelist with a join request.
 
     Raises RequestRefused with the reasons of all failures, or ConfigError if the local file or key is unusable.
     """
@@ -220,7 +220,7 @@ def ask_removal(wanted: Pull, me: NodeId) -> None:
 
 
 def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
-    """Query the other nodes. Returns their answers and the local file, and installs nothing. Raises as `pull` does."""
+    """Query the other nodes. Returns their answers and the local file. Raises the same errors as `pull`."""
     secret = wire.token_of(wanted.token) if wanted.token else load_key(wanted.key_paths)
     local = _local(wanted)
     any_cluster = local is None or wanted.token or wanted.force
@@ -243,7 +243,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
 
 
 def _local(wanted: Pull) -> Local | None:
-    """Read the local corosync.conf. If it is unusable, raises ConfigError, or returns None if `wanted.source` is set."""
+    """Read the local corosync.conf. An unusable file raises ConfigError. If `wanted.source` is set, returns None instead."""
     try:
         text = Versions(wanted.conf).read()
         facts = read_facts(parse(text, str(wanted.conf)))
@@ -310,7 +310,7 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 async def _exchange(address: str, asker: Asker) -> Answered:
     try:
-        async with asyncio.timeout(TIMEOUT_S):  # connecting has a short timeout, even if the whole request has a long one
+        async with asyncio.timeout(TIMEOUT_S):  # the connect timeout is short, even if the request timeout is long
             reader, writer = await _connected(address, asker.port)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
@@ -373,7 +373,7 @@ async def _connected(address: str, port: int) -> tuple[asyncio.StreamReader, asy
 
 
 def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
-    """Parse an authenticated file. Raises PeerError if it does not match the answer or belongs to another cluster."""
+    """Parse a received corosync.conf. Raises PeerError if the file contradicts the answer or belongs to another cluster."""
     try:
         facts = read_facts(parse(file.text, f"the file of {address}"))
     except ConfigError as error:
@@ -388,7 +388,7 @@ def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
 async def receive(reader: asyncio.StreamReader, most: int) -> bytes:
     """Read one frame and return its body.
 
-    Raises PeerError if it is longer than `most`, and EOFError or OSError on I/O errors.
+    Raises PeerError if the body exceeds `most` bytes, or EOFError or OSError.
     """
     size = wire.length(await reader.readexactly(wire.LENGTH_BYTES), most)
     return await reader.readexactly(size)

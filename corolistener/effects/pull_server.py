@@ -26,9 +26,9 @@ from corolistener.wire.pull import TOKENS_MOST
 
 CLIENTS_MOST = 16
 CLIENT_S = 5.0
-"""Timeout of a whole exchange with a client. By default, the client itself gives up after the same time."""
+"""Timeout of a whole exchange with a client. It equals the client's default timeout."""
 ADMIT_S = 90.0
-"""Timeout of an exchange that changes the nodelist or the keys. It is long, because joining nodes are added one at a time."""
+"""Timeout of an exchange that changes the nodelist or the keys. It is long, because a joining node may wait for others."""
 TOKEN_S = 3600
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """Socket options (linux/in.h, linux/in6.h) that allow listening on an address that no interface has yet."""
@@ -135,7 +135,7 @@ class PullServer:
         callback also adds the machine to the nodelist."""
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
         """Callback that removes a departed node from the nodelist, or raises RequestRefused. If the second argument is True,
-        the callback removes the node only if the `admit` callback added it earlier."""
+        the callback removes the node only if `admit` had added that node."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
         self._events, self._keyring = events, keyring
@@ -244,7 +244,7 @@ class PullServer:
             await _changed(self.dismiss(NodeId(question.leaver), token is not None), limit)
 
     def _authorized(self, greeting: wire.Greeting, question: wire.Question) -> tuple[bytes, Token | None]:
-        """Authenticate the question. Returns the matching secret, and the token if a token was used. Raises Refused."""
+        """Authenticate the request. Returns the matching secret, and the token if a token was used. Raises Refused."""
         token = self.tokens.find(question.token_id) if question.token_id else None
         if question.token_id and token is None:
             raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")

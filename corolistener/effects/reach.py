@@ -1,4 +1,4 @@
-"""Tests whether ports of other machines are reachable: TCP ports by connecting, the ring's UDP ports by corosync's pings. Also
+"""Tests whether ports of other machines are reachable: TCP with a connection attempt, UDP with corosync's ping statistics. Also
 tests whether a local port is free. Blocks."""
 
 import asyncio
@@ -15,7 +15,7 @@ from corolistener.ids import NodeId
 
 PREFIX = "stats.knet.node"
 PINGS = 8
-"""Number of unanswered pings after which a link is considered broken. corosync sends at least two a second on each link."""
+"""Number of unanswered pings after which a link is considered broken. corosync pings each link at least twice a second."""
 
 Place = tuple[str, int]
 """An address and a TCP port."""

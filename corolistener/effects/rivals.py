@@ -1,4 +1,4 @@
-"""Finds other cluster managers that start and move VMs on this machine, and the IP addresses that Pacemaker holds. Blocks.
+"""Detects other cluster managers that control VMs on this machine. Also lists Pacemaker's IP addresses. Blocks.
 
 If two programs manage the same VM, the VM could run twice.
 """
@@ -17,11 +17,11 @@ VMS, ADDRESSES = ("VirtualDomain", "Xen"), ("IPaddr2", "IPaddr")
 """Pacemaker's resource agents for VMs and for IP addresses."""
 IP = "instance_attributes/nvpair[@name='ip']"
 PROXMOX = Path("/etc/pve/ha/resources.cfg")
-"""Proxmox's ha-manager reads this file. It exists only while Proxmox runs."""
+"""The configuration file of Proxmox's ha-manager. The file exists only while Proxmox runs."""
 
 
 class Rival(NamedTuple):
-    """Another program that manages VMs. `mend` explains how to end that program's control without stopping the VMs."""
+    """Another program that manages VMs. `mend` explains how to take the VMs away from that program without stopping them."""
 
     name: str
     vms: tuple[str, ...]

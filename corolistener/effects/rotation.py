@@ -28,7 +28,7 @@ def ring_key(document: Document) -> Path | None:
 
 
 class Keyring:
-    """The shared keys of node `me`, reloaded after each rotation step. The constructor can raise ConfigError.
+    """The shared keys of the node `me`, reloaded after each key rotation step. The constructor can raise ConfigError.
 
     - `conf`: the path of the node's corosync.conf.
     - `keys`: the keys in use.

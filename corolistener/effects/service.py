@@ -25,30 +25,30 @@ from corolistener.effects.programs import how, remedy
 from corolistener.errors import EffectError
 
 STARTED = "service.started"
-"""A marker file in the run directory. It is created before the service starts, and removed after a successful stop or kill."""
+"""A marker file in the run directory. It exists from just before the service starts until a successful stop or kill."""
 STATUS_S = 10.0
 KILL_S = 2.0
-"""Timeout for each of the two ways to kill the service: killing the marked processes, and running the hook's `kill`."""
+"""Timeout for each step of killing the service: killing its processes directly, and running the hook's `kill` command."""
 RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
 OUTPUT_MOST = 1000
-"""Maximum number of characters of a hook's stderr that are logged. Longer output is cut at the beginning."""
+"""Maximum number of characters of a hook's stderr that are logged. Only the end of longer output is kept."""
 DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
-"""How long a failed database promotion is reported as a problem of this node. The report must expire, because only another
-promotion attempt can show that the cause is fixed."""
+"""How long a failed database promotion is reported as a problem of this node. The problem must expire so that a promotion is
+tried again. Only a new attempt can show that the cause is fixed."""
 NO_REPLICA = (
     "this node has `replication: off`, so the service waits for a node with a replica;"
     " to use old data that is here, run `corolistener node edit NODE --replication on`"
 )
 
 Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
-"""A value that is passed to a hook. Lists can be long, so they are passed only on stdin."""
+"""A value that is passed to a hook. Lists can be long, so they are passed on stdin and not in the environment."""
 
 
 class Programs(Protocol):
     """The programs that control the service.
 
-    - `hook` starts and stops the service. It receives `unit`, the name of the service's systemd unit.
+    - `hook` starts and stops the service. The hook receives `unit`, the name of the service's systemd unit.
     - `moved`, if set, runs after the service has moved to this node.
     - `relocate`, if set, chooses new nodes for lost VMs.
     """
@@ -66,7 +66,8 @@ class Programs(Protocol):
 class Service:
     """Runs the hooks of the service, one at a time.
 
-    For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait.
+    For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait for other
+    hooks.
 
     - `mark`: the path of the run directory. It is set as an environment variable to identify the hooks and their children.
     - `database`: the parameters and the path of the hook that controls the service's PostgreSQL server (`database_hook`). Empty
@@ -100,7 +101,7 @@ class Service:
     def problems(self) -> tuple[str, ...]:
         """Return the recent failures of the database hook's `follow` and `promote` commands.
 
-        If there are any, this node's database should not become the primary.
+        After such a failure, this node's database should not become the primary.
         """
         return tuple(why for at, why in self._failed.values() if time.monotonic() < at + UNFIT_S)
 
@@ -121,7 +122,7 @@ class Service:
         return outcome
 
     def started(self) -> bool:
-        """Return whether the service was started since boot, by any daemon, and has not been stopped successfully since."""
+        """Return whether this or an earlier daemon started the service in this boot, and no successful stop followed."""
         return self._started is not None and os.path.exists(self._started)
 
     def _record(self, started: bool) -> None:
@@ -195,7 +196,7 @@ class Service:
     async def _kill(self, reason: str) -> Outcome:
         """Kill the service in three steps.
 
-        First kill the processes that have our mark in their environment. Then run the hook's `kill`, which handles unmarked
+        First kill the processes that are marked by our environment variable. Then run the hook's `kill`, which handles unmarked
         processes such as a systemd unit. Finally kill any marked processes that have appeared meanwhile.
         """
         hook = self._programs.hook
@@ -219,7 +220,7 @@ class Service:
         return belongings.kill(self._mark[belongings.MARK], KILL_S / 2) if self._mark else ()
 
     async def running(self) -> bool:
-        """Whether the service runs here, or its database is a primary. Raises EffectError if a hook gives no status."""
+        """Whether the service runs here, or the local database is a primary. Raises EffectError if a status hook fails."""
         if await self._runs(self._programs.hook, {}, STATUS_S):
             return True
         return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
@@ -249,7 +250,7 @@ class Service:
     ) -> tuple[int, str]:
         """Run a hook. Returns its exit status (negative for a signal) and its last line of stderr.
 
-        If this call is cancelled, it terminates the hook and waits for the hook to exit.
+        On cancellation, this method terminates the hook and waits for the hook to exit.
         """
         environment, stdin = self.inputs(verb, more)
         began = time.monotonic()

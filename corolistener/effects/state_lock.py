@@ -11,8 +11,8 @@ from corolistener.effects import files
 from corolistener.errors import EffectError
 
 TRIES, AGAIN_S = 20, 0.05
-"""Number and interval of attempts to get the lock. A child of a killed daemon can hold the lock briefly,
-until it calls exec."""
+"""Number and interval of lock attempts. Retries are needed because a killed daemon's child process holds the lock until
+exec."""
 
 
 @contextlib.contextmanager

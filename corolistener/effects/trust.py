@@ -4,7 +4,8 @@ The daemon reads settings and runs hooks and agents as root, so a user who can c
 path is trusted if all its components are trusted: every directory starting at /, every symbolic link, and the file itself.
 
 Programs are checked only when the settings are loaded or reloaded, not before each call. This is sufficient, because only root
-can change a trusted path later. It also ensures that an administrator's wrong chmod cannot prevent a stop of the service.
+can change a trusted path later. A check before each call would also be harmful: after an accidental chmod, the daemon could no
+longer stop the service.
 """
 
 import errno
@@ -123,7 +124,7 @@ def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | No
 
 
 def is_null(look: os.stat_result) -> bool:
-    """Whether this is /dev/null, which stays empty whatever is written to it."""
+    """Whether the file is /dev/null. Anyone may write to /dev/null, but that is safe because it always stays empty."""
     return stat.S_ISCHR(look.st_mode) and look.st_rdev == os.makedev(1, 3)
 
 

@@ -1,4 +1,4 @@
-"""Restores the files that a command has replaced, if the command fails. Blocks."""
+"""Undoes the file changes of a failed command. Blocks."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -13,8 +13,8 @@ MOST = 1 << 20
 def restorer(path: Path) -> Callable[[], None]:
     """Save a file's current state (or its absence), and return a function that restores this state.
 
-    That function also removes new copies of the file (NAME.old, NAME.1) and new empty parent directories.
-    Both functions raise EffectError.
+    The returned function also removes new copies of the file (NAME.old, NAME.1) and new empty parent directories.
+    Saving and restoring can both raise EffectError.
     """
     try:
         before = files.read(path, MOST)

@@ -1,4 +1,4 @@
-"""Installs, enables and restarts the units of corosync and corolistener. Blocks."""
+"""Installs, enables and restarts the systemd units of corosync and corolistener. Blocks."""
 
 import shutil
 import subprocess
@@ -59,12 +59,12 @@ def restart_running(*units: str) -> None:
 
 
 def add_socket(service: str, socket: str) -> None:
-    """Enable an additional socket of a service, and restart the service.
+    """Enable an additional socket unit for a systemd service, and restart the service.
 
     On failure, disables the socket again and raises EffectError.
     """
-    # systemd does not start a socket while its service runs. Stopping the service first is unreliable, because any client
-    # activates the service again. So a single systemd job must start both units.
+    # systemd does not start a socket while the socket's service runs. Stopping the service first is unreliable, because any
+    # client activates the service again. So a single systemd job must start both units.
     _must("enable", "--no-reload", socket)
     try:
         _must("add-wants", service, socket)
@@ -88,13 +88,13 @@ class Before(NamedTuple):
 
 
 def observe(which: Sequence[str] = UNITS) -> Before:
-    """Return which of the units start at boot, and which run. Raises EffectError."""
+    """Return which of the units are enabled and which are active. Raises EffectError."""
     found = [frozenset(unit for unit in which if _run(verb, unit).returncode == 0) for verb in ("is-enabled", "is-active")]
     return Before(*found)
 
 
 def withdraw(before: Before, which: Sequence[str] = UNITS) -> None:
-    """Stop the units, and disable each unit that was not enabled before. Raises EffectError.
+    """Stop the units, and disable each unit that was not enabled in `before`. Raises EffectError.
 
     Call this before restoring the configuration files.
     """
@@ -125,7 +125,7 @@ def restart(which: Sequence[str] = UNITS, only_start: bool = False) -> None:
 
 
 def leave() -> None:
-    """Stop the daemon, which first moves VMs off, and then corosync. Raises EffectError."""
+    """Stop the daemon, and then stop corosync. The daemon moves its VMs to other nodes before it exits. Raises EffectError."""
     for unit in reversed(UNITS):
         _must("stop", unit, limit_s=LEAVE_S)
 

@@ -1,7 +1,8 @@
 """Detects setups in which the watchdog may fail to reset a frozen node: a software watchdog, or a node that is itself a VM.
 
 A software watchdog is a timer of the kernel: it does not fire if the kernel hangs. If a virtual node is suspended, its watchdog
-stops too. The node later continues as if no time had passed, so its guest VMs run again although its lease has expired.
+stops too. The node later continues as if no time had passed, so the VMs on that node run again although the node's lease has
+expired.
 """
 
 import contextlib
@@ -41,7 +42,7 @@ def identity(device: str) -> str:
 
 
 def virtual() -> bool:
-    """Whether this machine is virtual. Xen's dom0 also runs on a hypervisor, but does not count as virtual."""
+    """Whether this machine is virtual. Xen's dom0 counts as physical, although it runs on a hypervisor."""
     if "control_d" in _text(XEN):
         return False
     flags = next((line.split() for line in _text(CPUINFO).splitlines() if line.startswith("flags")), [])

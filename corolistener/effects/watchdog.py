@@ -3,8 +3,9 @@
 - An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the other nodes rely on this node
   being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a restart), the watchdog
   keeps running.
-- Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although the VMs are no
-  longer managed. So systemd holds the descriptor during a restart, and the new process takes it over without a feed.
+- Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
+  controls the VMs. So systemd holds the descriptor during a restart, and the new process takes over the descriptor without
+  feeding the device.
 - A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
   the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
   queued feed could happen too late and postpone a required reset.
@@ -45,7 +46,7 @@ class Taken:
     - `timeout_ms`: the timeout that was read back from the device.
     - `adopted`: True if the watchdog was already armed, and was taken over without a feed.
     - `stoppable`: False if the watchdog cannot be disarmed (nowayout).
-    - `descriptor`: the file descriptor to keep for the next process, or None if the watchdog survives a restart in another way.
+    - `descriptor`: the file descriptor to keep for the next process, or None if a daemon restart needs no descriptor.
     """
 
     identity: str
@@ -59,9 +60,9 @@ class Device(Protocol):
     """A watchdog device. Every call may block, is made from one thread, and raises EffectError with a remedy."""
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
-        """Arm the device, with this timeout if possible. If `kept` is given, take over that descriptor without feeding instead.
+        """Arm the device, with this timeout if possible. If `kept` is given, reuse that descriptor and do not feed the device.
 
-        If the device would stop when this process exits, the device is disarmed and rejected.
+        The watchdog must keep counting down after this process exits. A device that cannot do so is disarmed and rejected.
         """
 
     def feed(self) -> None:
@@ -106,8 +107,8 @@ class Watchdog:
     async def open(self) -> int:
         """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
 
-        An armed watchdog is taken over in every mode: the other nodes rely on it, and only DisarmWatchdog may stop it. Raises
-        EffectError if a watchdog is required and there is none.
+        An armed watchdog is taken over regardless of the configured mode, because the other nodes rely on this watchdog. Only
+        DisarmWatchdog may stop it. Raises EffectError if a watchdog is required and there is none.
         """
         if self._mode is Mode.OFF and self._kept is None:
             self.found = (("mode", "off"),)
@@ -123,7 +124,7 @@ class Watchdog:
         return taken.timeout_ms
 
     async def close(self) -> None:
-        """Stop the thread. The device stays armed and open, because closing its last descriptor would feed it."""
+        """Stop the thread. The device stays armed and open, because closing the last descriptor would feed the device."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def perform(self, action: FeedWatchdog | DisarmWatchdog) -> Outcome:
@@ -182,7 +183,7 @@ class Watchdog:
 
 
 def _go_before_others() -> None:
-    with contextlib.suppress(OSError):  # the event loop requests the same priority, and logs the error if it is denied
+    with contextlib.suppress(OSError):  # ignore a denial: the event loop requests the same priority and logs it
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
 
 

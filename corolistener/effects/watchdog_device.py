@@ -1,14 +1,15 @@
 """A Linux watchdog: /dev/watchdog and its ioctls (Documentation/watchdog/watchdog-api.rst), and its attributes in sysfs.
 
-Why the device is used in this way:
+The kernel's behaviour leads to these rules:
 
 - WDIOC_SETTIMEOUT feeds the device, as opening and closing do. So we do not set the timeout of a device that we take over.
 - WDIOC_SETOPTIONS with WDIOS_ENABLECARD arms a stopped device, but does not feed an armed device. We use this call when we take
   over a device, in case the previous process died between stopping and releasing the device.
 - WDIOS_DISABLECARD stops the device at once, even if other processes have a descriptor, and returns an error if stopping is not
-  allowed. The magic close follows, because it is the only way to stop a device whose driver does not support WDIOC_SETOPTIONS.
-- We do not open an armed device whose descriptor was not handed over. Opening feeds the device, so a daemon in a crash loop
-  would prevent the reset.
+  allowed. We then also do the magic close (write `V`, then close), because that is the only way to stop a device whose driver
+  does not support WDIOC_SETOPTIONS.
+- We do not open an armed device unless the previous process has handed over a descriptor. Opening feeds the device, so a daemon
+  in a crash loop would prevent the reset.
 """
 
 import contextlib
@@ -27,7 +28,7 @@ FIRST = os.makedev(10, 130)
 """Device number of /dev/watchdog, the old name of the first watchdog."""
 INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
 NUMBER = struct.Struct("i")
-# <linux/watchdog.h>, in the encoding of every architecture but alpha, mips, powerpc and sparc.
+# Constants from <linux/watchdog.h>. The ioctl numbers are valid on all architectures except alpha, mips, powerpc and sparc.
 WDIOC_GETSUPPORT = 0x80285700
 WDIOC_SETOPTIONS = 0x80045704
 WDIOC_KEEPALIVE = 0x80045705
@@ -92,7 +93,7 @@ class DeviceFile:
     def release(self) -> None:
         """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
         descriptor, self._descriptor = self._open(), None
-        with contextlib.suppress(OSError):  # the device has gone, so there is nothing to stop
+        with contextlib.suppress(OSError):  # the device no longer exists, so there is nothing to stop
             os.write(descriptor, MAGIC)
         os.close(descriptor)
 

@@ -1,1 +1,1 @@
-"""Runs one core: feeds it events, executes its actions and records a journal. This package uses neither asyncio nor a clock."""
+"""Drives one node's decision core: passes events in, executes the actions and keeps a journal. Uses no asyncio and no clock."""

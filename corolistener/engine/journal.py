@@ -1,7 +1,8 @@
 """The journal records a snapshot of the core's state and the events and actions that followed, so that they can be replayed.
 
-A journal consists of segments. Each begins with the core's state and holds the steps that followed. Two segments are kept, so
-the journal has at least `most` steps. A saved journal is a text file: a header, the state, then one line per event.
+A journal consists of segments. Each segment begins with the core's state and holds the steps that followed. Two segments are
+kept, so the journal has at least as many steps as its parameter `most` specifies. A saved journal is a text file: a header, the
+state, then one line per event.
 """
 
 import contextlib
@@ -39,7 +40,7 @@ class Segment:
 
 
 def snapshot(state: State) -> State:
-    """Return a copy of the state that later steps do not change.
+    """Return a copy of the core's state. Later steps do not affect the copy.
 
     Immutable objects are shared instead of copied. This saves time, because a state is large and mostly immutable.
     """
@@ -137,7 +138,8 @@ def replay(segment: Segment) -> Iterator[tuple[Entry, tuple[Action, ...]]]:
     """Replay the recorded steps on a new core. Yield each step together with the actions that the new core returns.
 
     The new actions differ from the recorded actions only if the code or the journal file has changed. If a step raises an
-    exception (usually the reason why the journal was saved), the step is yielded with a single log entry, and the replay ends.
+    exception, the step is yielded with a single log entry, and the replay ends. Usually the journal was saved because of that
+    exception.
     """
     core = Core(segment.state.config)
     core.state = snapshot(segment.state)

@@ -1,8 +1,8 @@
-"""Lanes: each runs the actions of one effect in order, one at a time, and each action ends in exactly one outcome.
+"""A lane is a queue that runs the actions of one effect in order, one at a time. Each action has exactly one outcome.
 
-The limits of an action (`until`) are checked again immediately before it starts. A releasing action cancels an acquiring action
-that is still running, so a slow start never delays a stop. An action that exceeds its timeout ends as TIMED_OUT, and a later
-result is ignored.
+The ring and the deadline of an action (`until`) are checked again immediately before the action starts. An action that releases
+a resource cancels a running action that acquires the resource, so a slow start never delays a stop. An action that exceeds its
+timeout ends as TIMED_OUT, and a later result is ignored.
 """
 
 from collections import deque
@@ -45,7 +45,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
 }
 MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
-A migration must not time out early: while it is in flight, the VM must not be treated as staying on this node."""
+A migration must not time out early: after a timeout, the VM would seem to stay on this node although it may still move."""
 KILL_MS = 5_000
 """Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
 MOST = 64
@@ -61,9 +61,9 @@ def until_of(action: TicketedAction) -> Until | None:
 
 
 def preemptible(action: TicketedAction) -> bool:
-    """Return whether a releasing action cancels `action`.
+    """Return whether `action` is cancelled when a later action releases the resource.
 
-    That is true for acquiring actions, and for actions that would otherwise delay the suspension of a VM.
+    That is true for actions that acquire a resource, and for actions that would otherwise delay the suspension of a VM.
     """
     return until_of(action) is not None or isinstance(action, MarkVm | ShutDownVm | EditVm)
 

@@ -28,8 +28,8 @@ class Effect(Protocol):
 class Ring(Protocol):
     """Sends bytes to the group.
 
-    `send` returns False if the ring cannot accept the bytes now; the engine then retries. The argument `message` is the message
-    that the bytes complete, or None if more parts of the message follow.
+    `send` returns False if the ring cannot accept the bytes now; the engine then retries. The argument `message` is the whole
+    message if these bytes are its last part. It is None if more parts follow.
     """
 
     def send(self, data: bytes, message: Message | None) -> bool: ...

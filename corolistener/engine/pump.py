@@ -1,4 +1,4 @@
-"""The pump: processes one event at a time, completely, and puts the resulting actions into their lanes.
+"""The pump passes events to the core, one at a time, and queues the resulting actions in their lanes.
 
 The driver (the daemon's event loop, or the simulator) posts events and calls `run`. Nothing here waits or reads a clock: each
 call gets the time as `now`.
@@ -32,7 +32,7 @@ SEND_AGAIN_MS = 20
 
 
 def escaped(name: str, error: Exception) -> InvariantViolation:
-    """Convert an unexpected exception into an InvariantViolation, which makes the core stop deciding."""
+    """Convert an unexpected exception into an InvariantViolation, after which the core makes no more decisions."""
     where = traceback.extract_tb(error.__traceback__)[-1]
     return InvariantViolation(name, f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})")
 
@@ -51,12 +51,13 @@ NO_EFFECT = NoEffect()
 class Pump:
     """Runs one core with its lanes and its journal.
 
-    - `broken`: the invariant violation that stopped the core, or None. After a violation, all duties are released and the core
-      only keeps VMs suspended. The driver must then leave the group, and periodically report the group's members (core/broken).
+    - `broken`: the invariant violation that stopped the core, or None. After a violation, the node releases the master's
+      duties, such as the cloud IP. The core then only keeps VMs suspended. The driver must then leave the group, and
+      periodically report the group's members (core/broken).
     - `steps`: the number of events that the core has processed. The process watchdog uses this number to detect progress.
 
-    `run` and `post` never raise. Any error inside them leads to `give_up`, because a node whose event loop died silently would
-    keep its duties.
+    `run` and `post` never raise. Any error inside them calls `give_up`, which releases the duties. If the event loop died
+    instead, the node would keep those duties.
     """
 
     def __init__(
@@ -155,7 +156,7 @@ class Pump:
         self._let_go(now)
 
     def _step_broken(self, event: Event, now: Instant) -> None:
-        """Run one step of a broken node: keep the VMs suspended, and feed the watchdog while they are confirmed suspended.
+        """Run one step after a core failure: keep the VMs suspended, and feed the watchdog while their suspension is confirmed.
 
         If this step raises too, the exception is ignored and the watchdog is not fed.
         """
@@ -164,7 +165,7 @@ class Pump:
                 self._dispatch(action, now)
 
     def give_up(self, violation: InvariantViolation) -> None:
-        """Mark the node as broken, so that it makes no more decisions. The next `run` releases everything."""
+        """Mark the node as broken, so that it makes no more decisions. The next `run` releases all the node's resources."""
         if self.broken is not None:
             return
         self.broken = violation
@@ -193,7 +194,7 @@ class Pump:
                 self._lane(action).submit(action, self.core.ring, now)
 
     def _lane(self, action: TicketedAction) -> Lane:
-        """Return the lane of an action. Lanes exist only while they are used: each VM and each fenced node has its own."""
+        """Return the lane of an action. Each VM and each fenced node has its own lane, which exists only while it is in use."""
         name = lane_of(action)
         if name not in self.lanes:
             kind = lane_kind(action)

@@ -2,13 +2,13 @@
 
 corosync accepts messages of any length, but a long message delays the messages of all other nodes. Also, if the path MTU has
 decreased, a large packet never arrives and blocks the whole ring. So each node has at most one small packet in flight. A node
-sends its next frame after it has received its previous frame from the ring. Messages keep their order. Only heartbeats skip the
-queue, because they do not depend on earlier messages.
+sends its next frame only after the ring has delivered the previous frame back to the node. Messages keep their order. Only
+heartbeats skip the queue, because they do not depend on earlier messages.
 
-A message is delivered only when all its parts have arrived. A daemon that joins the group has missed the earlier parts. So
-whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them from the first part. As
-a result, all members receive the messages in the same order. Protocol level 1 does not support parts. If any daemon in the
-group uses that level, messages are not split.
+A message is delivered only when all its parts have arrived. A daemon that joins the group in the middle of a message has missed
+the earlier parts. So whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them
+from the first part. As a result, all members receive the messages in the same order. Protocol level 1 does not support parts.
+If any daemon in the group uses that level, messages are not split.
 """
 
 from collections import deque
@@ -28,10 +28,10 @@ from corolistener.wire.parts import SHORT_MOST, Part
 COST = 180
 """Bytes that corosync adds to each message in a packet, mostly the name of the group."""
 BULK_MOST = SHORT_MOST + COST
-"""Maximum number of bytes that this node has in flight, without its heartbeat."""
+"""Maximum number of bytes that this node has in flight, not counting its heartbeat."""
 PACKET_MOST = BULK_MOST + 290
-"""Maximum number of bytes that this node has in flight, including its heartbeat. As one encrypted packet, they fit a path MTU
-of 1000 bytes (measured limit: 830 bytes)."""
+"""Maximum number of bytes that this node has in flight, including its heartbeat. An encrypted packet with this payload fits a
+path MTU of 1000 bytes. The largest payload that fits was measured as 830 bytes."""
 UNKNOWN_MS = 500
 """Maximum ms that a long message is delayed after a new daemon has joined. The new daemon's first message shows whether that
 daemon supports split messages."""
@@ -42,7 +42,7 @@ ASK_AGAIN_MS = 20
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A part of a long message was delivered. The pump handles it; the core does not see it."""
+    """Event: a part of a long message was delivered. The pump handles this event and does not pass it to the core."""
 
     sender: NodeId
     part: Part
@@ -62,7 +62,7 @@ def heard(sender: NodeId, data: bytes, pid: int = 0) -> Delivered | BadMessage |
 
 
 class Frame(NamedTuple):
-    """The bytes for one call of `Ring.send`. `message` is the message that the bytes complete, or None if more parts follow."""
+    """The bytes for one call of `Ring.send`. `message` is the whole message if this frame is its last part, otherwise None."""
 
     data: bytes
     message: Message | None
@@ -136,11 +136,11 @@ class Speech:
 
     def next(self, now: Instant) -> Frame | None:
         """Return the frame to send now, or None. The same frame is returned until `sent` is called with it."""
-        if self.unknown:  # do this first, because `looks_again` must not return a time in the past
+        if self.unknown:  # drop expired entries first, or `looks_again` could return a time in the past
             self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
         if self.beat is not None:
-            # The limit on bytes in flight leaves room for one heartbeat. So a heartbeat waits only after a ring change, while
-            # both an older heartbeat and another frame are still in flight.
+            # The limit on bytes in flight leaves room for one heartbeat. So a heartbeat is delayed only if both an older
+            # heartbeat and another frame are still in flight, which can happen after a ring change.
             return self._if_room(self.beat, PACKET_MOST)
         if self.long is None and self.waiting and not self._begin():
             return None
@@ -292,7 +292,7 @@ class Speech:
     def _begin_anew(self) -> None:
         """Discard partly received messages and restart the long message being sent: a new daemon may have missed some parts.
 
-        A message whose only part is in flight is not restarted, because all members will receive it whole.
+        A single-part message in flight is not restarted, because all members will receive the whole message.
         """
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):

@@ -1,7 +1,7 @@
-"""Calculates vote majorities and the nodes that have room for a VM. Used by the checkers, and independent of the core.
+"""Calculates vote majorities and free capacity for VMs. The simulator's checkers use this module instead of the core's code.
 
-A checker that reused the core's planner or majority calculation would miss the bugs in that code. For example, a planner that
-refuses every placement would make every stopped VM look correct.
+A checker that reused the core's planner or majority calculation would miss the bugs in that code. For example, if the planner
+wrongly refused every placement, such a checker would accept that no VM runs.
 """
 
 from collections.abc import Collection, Set
@@ -59,7 +59,7 @@ def _newest(texts: tuple[bytes, ...], machines: tuple[NodeId, ...], initial: Quo
 
 @lru_cache(maxsize=512)
 def _listed(text: bytes, initial: QuorumOptions) -> Voters:
-    """Return the nodes and votes of one file. A node that is not listed keeps its initial votes."""
+    """Return the nodes and votes of a corosync.conf. An unlisted node gets the votes that it had when the run began."""
     listed = {entry.id: entry.votes for entry in cluster_of(text).nodes}
     every = {NodeId(node): votes for node, votes in enumerate(initial.votes, 1)} | listed
     return Voters(frozenset(listed), frozenset((node, votes) for node, votes in every.items() if votes != 1), initial.device)
@@ -67,8 +67,11 @@ def _listed(text: bytes, initial: QuorumOptions) -> Voters:
 
 @lru_cache(maxsize=512)
 def _valid(newest: Voters, own: Voters) -> Voters:
-    """Return `own` if it differs from `newest` by at most one vote, because their majorities then overlap. Otherwise, return
-    the nodes of `own` with the vote counts of `newest`."""
+    """Return the vote counts to use for a node whose corosync.conf has the votes `own`.
+
+    If `own` and `newest` differ by at most one vote, their majorities overlap, and `own` is returned. Otherwise the result has
+    the nodes of `own` with the vote counts of `newest`.
+    """
     apart = sum(abs(newest.votes([node]) - own.votes([node])) for node in newest.nodes)
     return own if apart <= 1 else own._replace(unequal=newest.unequal)
 
@@ -93,8 +96,8 @@ def durable(world: "World", disks: Collection[NodeId], asked: NodeId) -> bool:
     - the nodes recorded in the newest ledger on `disks`;
     - the same nodes plus the nodelist of one corosync.conf, which can be the file of `asked` or of any node in `disks`.
 
-    The vote counts come from that file. If it differs from the newest file by more than one vote, the newest file is used. A
-    stricter rule would report false violations while the nodelist or the votes change.
+    The vote counts come from that corosync.conf, unless they differ from the newest corosync.conf by more than one vote. In
+    that case, the newest counts are used. A stricter rule would report false violations while the nodelist or the votes change.
     """
     if not disks:
         return False
@@ -125,22 +128,23 @@ def in_most(world: "World", node: NodeId, every: Voters) -> bool:
 
 @lru_cache(maxsize=512)
 def _in_most(nodes: tuple[NodeId, ...], device: bool, every: Voters, own: Voters, known: frozenset[NodeId]) -> bool:
-    # While one node or one vote is being added or removed, the old and the new file are valid: their majorities overlap.
+    # While one node or vote is added or removed, the old and new corosync.conf are both valid, because their majorities
+    # overlap.
     lists = (every, _valid(every, own)) if len(every.nodes ^ own.nodes) <= 1 else (every,)
     return any(most(nodes, device, each._replace(nodes=each.nodes | known)) for each in lists)
 
 
 def proof(ledger: Ledger, node: NodeId) -> Proven | None:
-    """Return the ledger's proof that a node runs nothing, unless the node has announced a different boot."""
+    """Return the ledger's proof that a node runs nothing. Returns None if there is no proof, or if it is for another boot."""
     found = ledger.proofs.get(node)
     return None if found is None or (node in ledger.known and ledger.known[node].boot != found.boot) else found
 
 
 def taker(vm_world: "VmWorld", members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
-    """Return a member with room for this lost VM and for the VMs that must run on the same node; None if no member has room.
+    """Return a member with room for this lost VM and for all VMs that must run together with it; None if no member has room.
 
-    If a VM should be running, it uses capacity on every node that may have an instance of it (see `holders`). Other lost VMs
-    are not counted.
+    If a VM should be running, it uses capacity on every node that may have an instance of that VM (see `holders`). Other lost
+    VMs are not counted.
     """
     rows = [each for each in ledger.placements.values() if each.on]
     unit = _unit(row, [each for each in rows if _lost(each, members)])

@@ -1,7 +1,7 @@
-"""Virtual fence agents: programs that switch a machine off over a management network, which partitions do not affect.
+"""Virtual fence agents: programs that switch a machine off over a separate network, which stays up during partitions.
 
-An agent can fail, hang, or time out after it has switched the machine off. If it returns DONE, the machine is off. The only
-exception is the fault `node-misjudged` (sim/error_faults).
+An agent can fail or hang. It can also switch the machine off and then time out. If an agent returns DONE, the machine is off.
+The only exception is the fault `node-misjudged` (sim/error_faults).
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from corolistener.sim.heap import Chance, Heap
 AGENT_MS = (1500, 200, 9000)
 TIMES_OUT_MS = 20_000
 LATE_MS = 4000
-"""The time from a premature report of success until the machine is really off."""
+"""If a fence agent reports success too early, the machine is really switched off this many ms later."""
 
 
 class Manner(Enum):
@@ -40,7 +40,8 @@ class Agent:
     def start(self, alive: Callable[[], bool], finish: Finish) -> Cancel:
         """Run the fence agent once, and return a function that cancels the run.
 
-        `alive` returns whether the machine that runs the agent is still up. A cancelled agent may still switch its target off.
+        The callback `alive` returns whether the machine that runs the agent is still up. A cancelled agent may still switch its
+        target off.
         """
         over = False
         manner = self.manner

@@ -23,7 +23,8 @@ class Arbiter:
     - `works`: True if the arbiter is reachable.
     - `tell`: a callback that notifies a node when the votes of its ring have changed.
 
-    A ring is notified that it has lost the vote before another ring gets the vote. A broken ring delivers no more messages.
+    A ring is notified that it has lost the vote before another ring gets the vote. A broken ring needs no notification, because
+    it delivers no more messages.
     """
 
     def __init__(self, totem: "Totem", heap: Heap, chance: Chance, tell: Callable[[NodeId], None]) -> None:
@@ -35,14 +36,14 @@ class Arbiter:
     def formed(self, ring: "Ring", former: "list[Ring]") -> None:
         """Handle a new ring, formed from nodes of the `former` rings.
 
-        The new ring gets the device's vote at once if one of the `former` rings had the vote, or if no existing ring has it.
+        The new ring gets the device's vote at once if one of the `former` rings had the vote, or if the vote is free.
         """
         if self.works and (self.holder in former or self._holder() is None) and self.heap.now >= self._free_at:
             self._grant(ring)
         self.heap.after(self.chance.vary(*LOOK_MS), self.look)
 
     def look(self) -> None:
-        """Give the device's vote to a ring that would be quorate with it. Do nothing if the current holder is quorate."""
+        """Give the device's vote to a ring that would be quorate with that vote. Do nothing if the holder is quorate."""
         if not self.works or self.heap.now < self._free_at:
             return
         rings = {id(each.ring): each.ring for each in self.totem.nodes.values() if self.totem.lives(each.ring)}
@@ -72,7 +73,7 @@ class Arbiter:
             self.look()
 
     def take(self) -> None:
-        """Take the vote away from its holder."""
+        """Take the quorum device's vote away from the ring that has it."""
         holder, self.holder = self.holder, None
         if holder is not None:
             for each in holder.votes.values():

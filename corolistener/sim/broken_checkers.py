@@ -1,5 +1,5 @@
-"""Checks nodes whose core has raised an exception. Their VMs must stay suspended, and their watchdog must not reset them
-(safety.md, rule 10)."""
+"""Checks nodes whose core has raised an exception. On such a node, the VMs must stay suspended, and the watchdog must not reset
+the node (safety.md, rule 10)."""
 
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,8 @@ SETTLED_MS = 3000
 class BrokenChecker:
     """Checks broken daemons, that is, daemons whose core has raised an exception.
 
-    - `calm`: for each node, the time since which its broken daemon has been responsive and no VM has been running there.
+    - `calm`: for each node, the start of the current period in which the broken daemon is responsive and no VM runs on the
+      node.
     """
 
     def __init__(self, world: "World") -> None:

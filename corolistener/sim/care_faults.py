@@ -37,7 +37,7 @@ def _restarted(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
     `words` contains two delays in ms:
     - from the end of the old process to the start of the new process;
-    - from the new process's connection to corosync until the hypervisor reports the node's capacity.
+    - from the moment when the new process connects to corosync until the hypervisor reports the node's capacity.
     """
     pause, late = map(int, words)
     if node not in world.daemons:
@@ -61,7 +61,7 @@ def see(world: "World", node: NodeId) -> None:
 
 
 def _other_settings(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Restart the daemon with settings that differ from those of the other nodes. `words`: KEY=VALUE."""
+    """Restart the daemon with settings that differ from those of the other nodes. Each item of `words` is KEY=VALUE."""
     if world.vm_world is None or node not in world.daemons:
         return None
     world.vm_world.other_settings[node] = (*USUAL, *(_setting(word) for word in words))
@@ -112,7 +112,7 @@ def _measured(world: "World", node: NodeId) -> None:
 
 
 def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Deliver a message that makes the core raise an exception: to this node, or with the argument `all` to its whole ring."""
+    """Send this node a message that makes the core raise an exception. With the argument `all`, send it to the whole ring."""
     corosync = world.totem.nodes.get(node)
     nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
     hit = {other: world.daemons[other] for other in nodes if other in world.daemons}
@@ -154,7 +154,7 @@ def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Restart the daemon with no hypervisor configured. With the argument `stopped`, also ask the daemon to leave 3 s later."""
+    """Restart the daemon with no hypervisor configured. With the argument `stopped`, also shut the daemon down 3 s later."""
     vm_world = world.vm_world
     if vm_world is None or node not in world.daemons:
         return None
@@ -167,7 +167,7 @@ def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | N
 
 
 def _all_stopped(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
-    """Shut down all nodes together: each daemon is asked to leave, 400 ms apart, in the order of `words`."""
+    """Shut down all nodes: ask the daemons to leave the cluster at intervals of 400 ms, in the order given in `words`."""
     for number, word in enumerate(words):
         other = NodeId(int(word.removeprefix("n")))
         world.heap.after(number * 400, partial(world.ask_to_leave, other))
@@ -198,7 +198,7 @@ def _installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
 
 
 def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) -> list[Drawn]:
-    """Choose random times at which the daemons are installed: one after the other, on nodes that already run VMs."""
+    """Choose a random installation time for each daemon. The daemons are installed in turn on nodes that already run VMs."""
     found: list[Drawn] = [(when, "not-installed", f"n{node}", (), None) for when, node in boots]
     for _, node in dice.sample(list(boots), len(boots)):
         now += dice.choice((500, 4000, 10_000))
@@ -244,4 +244,4 @@ CARE_FAULTS: dict[str, Fault] = {
     "daemon-installed": Fault(_installed, 0),
     "capacity-unknown": Fault(_unmeasured, 1, (20, 500, 4000)),
 }
-"""Maps the fault names in stories and random runs to their definitions."""
+"""Maps each fault name to its definition. Scenario files and random runs use these names."""

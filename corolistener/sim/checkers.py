@@ -1,7 +1,7 @@
 """Checks the cluster-wide safety rules after every event, and checks that the cluster settles after all faults have ended.
 
-The state of a core is not checked while its daemon is dead, stopped or still catching up. The rules about where the service and
-the VMs run are always checked (service_checkers, vm_checkers).
+The state of a core is not checked while its daemon is dead, paused or still has unprocessed events. The rules about where the
+service and the VMs run are always checked (service_checkers, vm_checkers).
 """
 
 from collections.abc import Sequence
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 COMING_BACK_MS = 7000
-"""The time that a daemon needs after a pause or restart to detect the outage and release its duties: restart_ms plus the time
-to stop the service."""
+"""The time that a paused or restarted daemon needs to notice its own outage and give up the master role. This is restart_ms
+plus the time to stop the service."""
 
 JUMP_MOST = 2000
-"""The largest allowed increase of config_version in one step. This is enough even for a node that was offline."""
+"""The largest allowed increase of config_version in one step. It allows for the versions that an offline node has missed."""
 
 
 class Violated(AssertionError):
@@ -146,8 +146,8 @@ class Checker:
     def _one_address(self, able: dict[NodeId, State]) -> None:
         """Check that at most one node of a view has the cloud IP.
 
-        A node that is still removing the address is not counted: if another program keeps adding the address, the node retries
-        the removal with a back-off.
+        A node that is still trying to remove the address is not counted. The removal can take long: if another program keeps
+        adding the address, the node retries with a back-off.
         """
         holders: dict[object, NodeId] = {}
         for node, s in able.items():
@@ -161,7 +161,8 @@ class Checker:
             holders[s.group.ring] = node
 
     def begins(self, machine: Machine, action: TicketedAction) -> None:
-        """Check an action when the daemon issues it: a service start must be safe, and a priority swap must be justified."""
+        """Check an action when the daemon issues it: a service start must be safe, and a node priority swap must be
+        justified."""
         starts = self.services.before(machine.id) if isinstance(action, StartService) else None
         if (why := starts or self.services.swaps(machine.id, action)) is not None:
             raise Violated(why)
@@ -182,8 +183,8 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before}: config_version increased by too much")
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
-        """Check that nodes have the same replicated state if they have received the same messages. Nothing else may change
-        it."""
+        """Check that nodes that received the same messages have the same replicated state. Only messages may change that
+        state."""
         seen: dict[object, NodeId] = {}
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:
@@ -221,7 +222,7 @@ def _digest(s: State) -> dict[str, Any]:
 def unsettled(world: "World", partly: bool = False) -> str | None:
     """Return why the cluster has not settled yet, or None if it has.
 
-    `partly`: only the nodes of the quorate ring must have settled.
+    If `partly` is True, only the nodes of the quorate ring are checked.
     """
     up = _quorate(world) if partly else list(world.machines)
     states = {node: world.daemons[node].pump.core.state for node in up if node in world.daemons}
@@ -255,7 +256,9 @@ def _member_unsettled(states: dict[NodeId, State]) -> str | None:
 
 
 def undone(world: "World", absent: Sequence[NodeId]) -> str | None:
-    """Return what is still missing at the end of a run: a reminder about a waiting VM, or a recovery step. Otherwise None.
+    """Return a description of unfinished work at the end of a run, or None.
+
+    Work is unfinished if no reminder was logged for a VM that waits to be started, or if a recovery step is missing.
 
     `absent` lists the nodes that operators have confirmed as permanently off.
     """

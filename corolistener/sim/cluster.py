@@ -58,7 +58,7 @@ def world(
 
 
 def plug_in(world: World, vms: VmOptions | None) -> None:
-    """Give the world new checkers, and enable VMs if `vms` is given. Must be called before the simulation starts."""
+    """Add new checkers to the simulation, and enable VMs if `vms` is given. Must be called before the simulation starts."""
     if vms is not None:
         world.vm_world = VmWorld(world, vms)
-    world.checker = Checker(world)  # must come last: it checks VMs only if `vm_world` is already set
+    world.checker = Checker(world)  # create this last: the checker covers VMs only if `vm_world` is already set

@@ -1,6 +1,6 @@
-"""Conditions that can trigger a fault. Each function returns the node for which its condition holds, or None.
+"""Conditions that can trigger a fault. Each function tests one condition, and returns a matching node or None.
 
-A message "on the wire" has been sent, but no node has received it yet, not even its sender.
+A message "on the wire" has been sent, but corosync has not delivered it to any node yet, including the sender.
 """
 
 from corolistener.core.protocol.actions import InstallConfig
@@ -56,7 +56,7 @@ def _lease_ending(world: World) -> NodeId | None:
 
 
 def _installing(world: World) -> NodeId | None:
-    """Return a node that is installing a corosync.conf offered in a configuration transaction."""
+    """Return a node that is installing a new corosync.conf as part of a configuration transaction."""
     for node, daemon in sorted(world.daemons.items()):
         lane = daemon.pump.lanes.get("config")
         if daemon.responsive and lane is not None and isinstance(lane.running, InstallConfig):
@@ -77,4 +77,4 @@ CONDITIONS: dict[str, Predicate] = {
     "stored-on-the-wire": _on_the_wire(Stored),
     "verdict-on-the-wire": _on_the_wire(Verdict),
 }
-"""Maps the name of each condition to its predicate. In stories and random runs, this name follows the word `when`."""
+"""Maps the name of each condition to its predicate. In scenario files and random runs, this name follows the word `when`."""

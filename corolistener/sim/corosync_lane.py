@@ -24,7 +24,7 @@ def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
         case KillNode():
             world.kill(node, action.node)
         case StopCorosync():
-            if not _matters(world):  # restart link polling: the daemon needs the link status to start corosync again
+            if not _matters(world):  # resume link polling: the daemon uses it to decide when to restart corosync
                 world.heap.after(SURVEY_MS, lambda: _survey(world))
             world.machines[node].out = True
             world.stop_corosync(node)
@@ -44,7 +44,7 @@ def start(world: "World", node: NodeId) -> None:
 
 
 def _matters(world: "World") -> bool:
-    """Return whether some nodes cannot reach each other, or a daemon has stopped its corosync for this reason."""
+    """Return whether some nodes cannot reach each other, or a daemon has stopped its corosync because of broken links."""
     return bool(world.totem.deaf) or any(machine.out for machine in world.machines.values())
 
 
@@ -67,7 +67,7 @@ def _survey(world: "World") -> None:
 
 
 def _linked(world: "World", node: NodeId) -> tuple[NodeId, ...]:
-    """Return the nodes to which this node's corosync has a connected link; () if corosync is not running on this node."""
+    """Return the nodes to which this node's corosync has a working link. Returns () if corosync is not running here."""
     running = [other for other, corosync in world.totem.nodes.items() if not corosync.frozen]
     return tuple(sorted(other for other in running if node in running and other != node and world.totem.hears(node, other)))
 

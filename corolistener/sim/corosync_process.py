@@ -24,8 +24,8 @@ class Corosync:
     """The process id of this corosync's client."""
     deliver_due: int = 0
     batch: list[None] | None = None
-    """Counts the messages, joins and leaves that are delivered together at `deliver_due`, with one None for each. It is a list
-    so that the scheduled callback can share it."""
+    """A counter of the messages, joins and leaves that are delivered together at `deliver_due`. The count is the length of the
+    list. A list is used instead of an int, so that the scheduled callback sees later additions."""
     news_due: int = 0
     news: int = 0
     alone: bool = True  # True if this corosync has been alone in its ring since it started

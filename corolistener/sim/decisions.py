@@ -28,8 +28,8 @@ NUMBERS: dict[type, str] = {
     **{kind: f"change {number}" for number, kind in ring.CHANGES.items()},
     **{kind: f"order {number}" for number, kind in ring.REQUESTS.items()},
 }
-"""The wire format's type numbers for classes that can appear in the same field. Field values alone would not distinguish these
-classes."""
+"""Maps classes to their type numbers in the wire format. The number distinguishes classes that can appear in the same field
+with equal values."""
 NAMES = re.compile(r"\b\w+=|\b[A-Z]\w*(?=[(.])|line \d+")
 """Matches the parts of a violation message that a refactoring can change: field names, class names and line numbers."""
 VIOLATION_MOST = 120
@@ -38,7 +38,7 @@ VIOLATION_MOST = 120
 
 @dataclass(frozen=True, slots=True)
 class Decided:
-    """The result of one seed: the hash of all decisions, and the beginning of the violation message ('' if the run passed)."""
+    """The result of one random run: a hash of all decisions, and the start of the violation message ('' if the run passed)."""
 
     hash: str
     violation: str

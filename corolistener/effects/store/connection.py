@@ -1,7 +1,7 @@
 """The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
-The SQLite implementation imports SQLAlchemy only for a schema upgrade, because the import would cost every daemon 11 MB
-(docs/decisions/0034).
+The SQLite implementation imports SQLAlchemy only for a schema upgrade, because the import would add 11 MB of memory to every
+daemon (docs/decisions/0034).
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from corolistener.effects.store.record import HEAD, LOCK_S, check, for_sqlite
 Row = dict[str, Any]
 """Columns or parameters by name."""
 CACHE_KIB = 256
-"""Size of SQLite's page cache. A writer needs only the last pages of each table."""
+"""Size of SQLite's page cache. It is small, because a writer needs only the last pages of each table."""
 
 
 class Run(Protocol):

@@ -1,6 +1,6 @@
-"""One database with events: the local SQLite file, or PostgreSQL. Blocks.
+"""Writes events to one database, which is either the local SQLite file or PostgreSQL. All calls block.
 
-Every method opens the database if necessary, and raises ConfigError (a newer schema, a file that is not ours) or EffectError.
+Every method opens the database if necessary, and can raise EffectError. A newer schema or a foreign file raises ConfigError.
 After an error, the next call reopens the database, in case the problem has been fixed.
 """
 
@@ -17,7 +17,7 @@ from corolistener.effects.store.record import Limits, from_sqlite
 from corolistener.errors import ConfigError, EffectError
 
 TRIM = 1000
-"""Maximum number of old events that one `add` deletes. This exceeds the size of a batch, so an oversized store shrinks."""
+"""Maximum number of old events that one `add` deletes. This is more than `add` inserts, so an oversized store shrinks."""
 DELETE_OLD = f"""
 DELETE FROM event WHERE id <= (SELECT max(id) FROM (SELECT id FROM event ORDER BY id LIMIT {TRIM}) AS oldest)
 AND (time < :old OR id <= (SELECT max(id) FROM event) - :most)
@@ -39,7 +39,7 @@ class Database:
 
     def add(self, rows: Sequence[Row]) -> int:
         """Insert new events in one transaction, and delete old events that exceed the limits. Returns the number of deleted
-        events. It is at most TRIM, so that a call never takes long."""
+        events. At most TRIM events are deleted, so that a call never takes long."""
         limits = {"old": datetime.now(UTC) - timedelta(days=self._limits.days), "most": self._limits.events}
         texts = [{**row, "fields": json.dumps(row["fields"])} for row in rows]
         with self._begin() as run:
@@ -79,7 +79,7 @@ class Database:
         except ConfigError:
             self.close()
             raise
-        except Exception as error:  # catching only SQLAlchemy's exceptions would require importing SQLAlchemy
+        except Exception as error:  # catch everything, to avoid importing SQLAlchemy's exception classes
             self.close()
             why = files.words(error, Path(self._place)) if isinstance(error, OSError) else f"{self._place}: {_reason(error)}"
             raise EffectError("store", why) from error

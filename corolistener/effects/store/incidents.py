@@ -2,7 +2,7 @@
 
 No wall clocks are compared. Each boot of a node has a monotonic clock. Two such clocks are aligned by events that corosync
 delivers to both nodes at once: a new ring, or a new term of the ledger. The two sides of a network partition have no such event
-in common. Their clocks are aligned by the last message that they exchanged. This alignment is accurate to one heartbeat
+in common. Their clocks are aligned by the last message between the two sides. This alignment is accurate to one heartbeat
 interval.
 """
 
@@ -22,7 +22,7 @@ MILESTONES = (
     *(LOSS, OVER, INCIDENT_VM, "started", "corosync-lost", "ring", "ledger-open", "left", "master", "fenced", "proven"),
     *("address-held", "database-taken", "service-started", "vm-placed", "vm-owed", "vm-suspended", "vm-resumed"),
 )
-"""The event codes that are required for a correct timeline and summary."""
+"""The event codes that are required for a correct timeline and summary of an incident."""
 CAUSES = {
     "vm-started": ("vm-placed", "vm", "generation"),
     "vm-resumed": ("vm-placed", "vm", "generation"),
@@ -51,7 +51,7 @@ class Incident:
 
     @property
     def began(self) -> datetime:
-        """The time at which the lost nodes were last heard. Uses the wall clock of the node that reported the first loss."""
+        """The time of the last message from the lost nodes. Uses the wall clock of the node that reported the first loss."""
         return self.losses[0]["time"] - timedelta(milliseconds=int(self.losses[0]["fields"]["silent_ms"]))
 
     @property
@@ -62,7 +62,7 @@ class Incident:
     def witnesses(self) -> list[Row]:
         """The LOSS events without duplicates: if several nodes reported a failure, only one node's events are kept.
 
-        A node that kept its lease is preferred. Otherwise the first reporting node in `losses` is used.
+        The events of a node that kept its lease are preferred. Otherwise the events of the first node in `losses` are kept.
         """
         first = dict[str, Row]()
         for each in self.losses:
@@ -115,7 +115,7 @@ def _leased(loss: Row) -> bool:
 
 
 def incidents(marks: Sequence[Row]) -> list[Incident]:
-    """Return the incidents, oldest first. `marks`: events with the codes MARKS."""
+    """Return the incidents, oldest first. `marks` contains the events whose codes are in MARKS."""
     about = defaultdict[tuple[str, str], list[Row]](list)
     for each in sorted(marks, key=lambda each: (each["node"], each["boot_ms"])):
         about[each["code"], each["fields"]["incident"]].append(each)
@@ -136,8 +136,8 @@ def incidents(marks: Sequence[Row]) -> list[Incident]:
 def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
     """Select the OVER events that mark the end of an incident.
 
-    An event is selected if it belongs to the earliest view in `ends`, or if that view's master wrote it. Other events are
-    ignored, because an absent node reports the end much later. Returns [] if the master is in `awaited` and has not reported
+    The events of the earliest view in `ends` are selected, and all events from that view's master. Other events are ignored,
+    because a node that was offline reports the end much later. Returns [] if the master is in `awaited` and has not reported
     the end yet, because the service may still be down.
     """
     if not ends:
@@ -152,8 +152,8 @@ def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
 def timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
     """Return the events of an incident, ordered so that each cause comes before its effects.
 
-    If the incident has no end, the list stops at the next incident, `until`. Each boot of a node has its own clock. Events are
-    omitted if their clock cannot be aligned with the other clocks.
+    If the incident has no end, the list stops at the start of `until`, which is the next incident. Each boot of a node has its
+    own clock. Events are omitted if their clock cannot be aligned with the other clocks.
     """
     limits = incident.ends or (until.losses[:1] if until is not None else [])
     rows = {(each["process"], each["number"]): each for each in (*events, *incident.losses, *limits)}
@@ -206,8 +206,7 @@ def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int
 
 
 def _merged(queues: list[deque[Step]]) -> list[Step]:
-    """Merge the steps of all boots by time. A step that would precede its cause is moved after it, and gets
-    the cause's time."""
+    """Merge the timelines of all nodes and boots by time. A step that would precede its cause is delayed until that cause."""
     causes = {cause[0]: cause for cause in CAUSES.values()}
 
     def key(step: Step, table: dict[str, tuple[str, ...]]) -> tuple[str | None, ...] | None:

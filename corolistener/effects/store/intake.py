@@ -1,7 +1,8 @@
 """Buffers events in shared memory until they are in a database, so that they survive a crash of the daemon.
 
 The memory is a mapped file in the run directory (tmpfs), so writing needs no system call and never waits for a disk. Each event
-is one line of JSON, and all other bytes are 0. The next process stores the lines that it finds.
+is one line of JSON, and all other bytes are 0. After a crash, the next daemon process writes the remaining lines to the
+database.
 """
 
 import fcntl
@@ -19,7 +20,7 @@ from corolistener.effects import files
 from corolistener.effects.store.record import Record
 
 SIZE = 4 << 20
-"""Size of the file in bytes: 10,000 events of 400 bytes. A quiet daemon uses only the first pages."""
+"""Size of the file in bytes, enough for 10,000 events of 400 bytes. A daemon that logs little uses only the first pages."""
 CHUNK = 1 << 16
 LINE = re.compile(rb"[^\0\n]+\n?|\n")
 NOWHERE = slice(0, 0)
@@ -28,7 +29,8 @@ NOWHERE = slice(0, 0)
 class Queued(NamedTuple):
     """A queued event, identified by `process` and `number`.
 
-    `born_ns` is the monotonic start time of the process that logged the event. It makes events of older processes sort first.
+    `born_ns` is the monotonic start time of the process that logged the event. Sorting by this field puts the events of older
+    processes first.
     """
 
     born_ns: int

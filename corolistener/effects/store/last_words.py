@@ -1,8 +1,8 @@
 """The file `last-words`, which records why this node may be reset or fenced. It is written before the reset happens.
 
-The log and the store are not synced to disk, so a reset loses the very entries that would explain the reset. This file is
-synced. It is written as soon as the node is at risk of a reset, and removed when the risk has passed. A separate thread does
-both, because a disk may hang.
+The log and the store are not synced to disk, so the entries that explain a reset would be lost. This file is synced. It is
+written as soon as the node is at risk of a reset, and removed when the risk has passed. A separate thread writes and removes
+the file, because a disk may hang.
 """
 
 import contextlib
@@ -28,7 +28,7 @@ def read(directory: str) -> Words:
 
 
 class WordsFile:
-    """Writes the file `last-words`. `failed` is called with the reason, in the writer thread, when writing begins to fail."""
+    """Writes the file `last-words`. When writes begin to fail, the writer thread passes the reason to `failed`."""
 
     def __init__(self, directory: str, failed: Callable[[str], None]) -> None:
         self._path, self._failed = Path(directory, NAME), failed

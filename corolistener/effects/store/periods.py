@@ -1,4 +1,4 @@
-"""Updates the period tables, which record how long each state lasted (see `schema`).
+"""Updates the state history tables, which record how long each state lasted (see `schema`).
 
 Their rows are derived from the events, in the transaction that inserts the events.
 """
@@ -14,7 +14,7 @@ from corolistener.effects.store.record import CLUSTER_STATE, NODE_STATE, VM_STAT
 TABLES = ("mastership", "node", "vm", "placement", "obligation", "configuration", "hook_run")
 CODES = frozenset(("started", "stopped", "hook-ran", CLUSTER_STATE, NODE_STATE, VM_STATE))
 OUTPUT_MOST = 4096
-"""Maximum number of characters of a hook's output that are stored. Longer output is cut at the beginning."""
+"""Maximum number of characters of a hook's output that are stored. Only the end of longer output is kept."""
 CURRENT = "until IS NULL AND observer = :observer"
 
 
@@ -35,14 +35,14 @@ def follow(run: Run, events: Sequence[Row]) -> None:
 
 
 def trim(run: Run) -> None:
-    """Delete the periods that ended before the oldest event."""
+    """Delete the state history rows that ended before the oldest stored event."""
     for table in TABLES:
         run(f"DELETE FROM {table} WHERE until < (SELECT min(time) FROM event)")
 
 
 def _apply(run: Run, event: Row) -> None:
     begin, fields = {"observer": event["node"], "since": event["time"]}, event["fields"]
-    if event["code"] in ("started", "stopped"):  # end the node's open periods: a new daemon reports all states again
+    if event["code"] in ("started", "stopped"):  # end the node's current states, because a new daemon reports them again
         for table in TABLES:
             run(f"UPDATE {table} SET until = :since WHERE {CURRENT}", begin)
     elif event["code"] == "hook-ran":

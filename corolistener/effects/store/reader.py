@@ -1,6 +1,6 @@
 """Read-only access to the events in an SQLite file or a PostgreSQL database, for display to users. Blocks.
 
-It uses the modules sqlite3 and psycopg2 directly, because the import of SQLAlchemy takes longer than all the rest of a command.
+This module uses sqlite3 and psycopg2 directly, because importing SQLAlchemy would more than double a command's run time.
 """
 
 import contextlib
@@ -59,7 +59,7 @@ class Span(NamedTuple):
 
 
 BEFORE = 100
-"""The number of log entries that `span` includes before its start event."""
+"""The number of log entries before the start event that `Reader.span` also includes."""
 COLUMNS = tuple(Row.__annotations__)
 EMPTY = "no daemon has written to this store yet"
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
@@ -69,8 +69,8 @@ SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'"
 class Wanted(NamedTuple):
     """A filter for events. An unset field matches all events.
 
-    `node` matches the events that the given node wrote or that mention that node. DEBUG events match only if `details` is True
-    or their code is in `codes`.
+    `node` matches an event if the given node wrote the event or is mentioned in it. DEBUG events match only if `details` is
+    True or their code is in `codes`.
     """
 
     since: datetime | None = None
@@ -151,7 +151,7 @@ class Reader:
         return Span(start["node"], (before or [start])[-1]["id"], after[0]["id"] - 1 if after else self.last())
 
     def within(self, span: Span, wanted: Wanted, most: int) -> list[Row]:
-        """Return the first events of a span, in insertion order."""
+        """Return the first `most` matching events in the id range `span`, in insertion order."""
         return self._events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.conditions()], f"id LIMIT {most}")
 
     def pasts(self, time: datetime, vm: str | None) -> list[Past]:

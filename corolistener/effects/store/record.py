@@ -1,5 +1,5 @@
-"""Types and constants that the daemon and the store's writer and readers share. Imports no database library, because the event
-loop uses this module."""
+"""Types and constants of the event store, shared by the daemon, the writer and the readers. Imports no database library,
+because the event loop uses this module."""
 
 import json
 from datetime import UTC, datetime
@@ -12,10 +12,10 @@ from corolistener.errors import ConfigError
 HEAD = "0002"
 """The newest version of the schema in `migrations`. Versions are compared as strings."""
 LOCK_S = 10.0
-"""How long to wait for another process that locks the SQLite file."""
+"""How long to wait for another process to unlock the SQLite file."""
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
 LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
-"""Codes of the events that programs read. daemon/catalogue_history explains them."""
+"""Codes of the events that are evaluated by programs, not only shown to users. See daemon/catalogue_history."""
 POSTGRESQL: dict[str, str | int] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,
@@ -85,7 +85,7 @@ def epoch_of(text: str) -> tuple[int, ...]:
 
 
 def storable(text: str) -> str:
-    """Return text that every database can store: a NUL, and bytes that are not UTF-8, are written as escapes."""
+    """Escape NUL characters and invalid UTF-8 bytes, so that every database can store the text."""
     return text.replace("\0", "\\x00").encode("utf-8", "backslashreplace").decode("utf-8")
 
 

@@ -28,14 +28,14 @@ from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.record import Limits, Place, Record, storable
 
 MOST = 10_000
-"""Maximum number of events that are queued in memory for the disk."""
+"""Maximum number of events that can wait in memory until they are written to disk."""
 BATCH = 500
 AGAIN_S = 2.0
 """Retry interval after a failed database write. Also the interval between connections to a remote database."""
 
 
 class Say(Protocol):
-    """Writes a log entry. It may call `Recorder.add`."""
+    """A callback that writes a log entry. The callback may call `Recorder.add`."""
 
     def __call__(self, code: str, **fields: object) -> None: ...
 
@@ -180,7 +180,7 @@ class Recorder:
 
 
 class _Attempts:
-    """Runs operations on one database. Logs when they begin to fail, and when they succeed again."""
+    """Runs operations on one database. Logs the first failure, and the first success after failures."""
 
     def __init__(self, place: str, limits: Limits, say: Say, spool: bool = False) -> None:
         self._database, self._say = Database(place, limits, spool), say

@@ -30,7 +30,7 @@ class Newest(msgspec.Struct, frozen=True, tag=True):
 class During(msgspec.Struct, frozen=True, tag=True):
     """A query for each node's events during an incident.
 
-    A node's events start when the node detected the incident, or when the node rejoined after the incident.
+    For each node, the queried period starts when the node detected the incident, or when the node rejoined afterwards.
 
     - `ms`: the length of the period in milliseconds, or None for all events up to now.
     - `codes`: the event codes that take priority if there are too many events.

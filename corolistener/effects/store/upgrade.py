@@ -1,4 +1,4 @@
-"""Brings a store to the newest schema. Imported only when that is necessary, because Alembic is large."""
+"""Brings a store to the newest schema. This module is imported only for an upgrade, because Alembic is large."""
 
 from pathlib import Path
 

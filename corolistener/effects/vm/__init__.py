@@ -1,5 +1,5 @@
 """Controls real VMs through libvirt: one driver for QEMU, Xen and libvirt's own test hypervisor.
 
-`hypervisor` is the entry point for the daemon. `inspection` reads VMs, `operations` changes them, `domain_xml` reads and
-writes definitions, `storages` finds where disks are. No other package may import libvirt.
+`hypervisor` is the entry point for the daemon. `inspection` reads VMs, and `operations` changes them. `domain_xml` reads and
+writes definitions. `storages` finds the storage that contains a disk. No other package may import libvirt.
 """

@@ -1,12 +1,12 @@
-"""Connections to one libvirtd, and the events that it sends.
+"""Manages the connections to one libvirtd, and receives libvirt's events.
 
 libvirt's calls block, so each runs in a thread (effects/hanging_call), on a connection that no other thread uses. libvirt 9.0
 crashes the process if two calls are in flight on one connection to a libvirtd that hangs, or if a connection is closed during a
 call. So one connection only receives events, and each other connection carries one call at a time. A shared connection would
 gain little, because libvirtd handles only five concurrent calls per client.
 
-libvirt's event loop delivers the events. It runs in one background thread for the whole process. This thread also sends the
-keepalives that detect a hanging libvirtd. Callbacks in it only copy an event and pass it on.
+libvirt's event loop delivers the events. The loop runs in one background thread for the whole process. This thread also sends
+the keepalives that detect a hanging libvirtd. Callbacks in this thread only copy an event and pass it on.
 """
 
 import asyncio
@@ -25,9 +25,9 @@ KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
 LINES_WARM = 8
 LINES_MOST = 32
-"""Maximum number of connections for calls. libvirtd has 20 workers for all clients, so more calls would only wait there."""
+"""Maximum size of the connection pool. libvirtd has only 20 workers for all clients, so more connections would not help."""
 ALONE = "TEST"
-"""The type name of libvirt's test hypervisor. It runs inside this process, and all threads share one connection to it."""
+"""The type name of libvirt's test hypervisor. This hypervisor runs inside our process, and all threads share one connection."""
 EVENTS = (
     *("METADATA_CHANGE", "DEVICE_ADDED", "DEVICE_REMOVED", "BLOCK_JOB_2", "TRAY_CHANGE"),
     *("JOB_COMPLETED", "MEMORY_DEVICE_SIZE_CHANGE", "REBOOT"),
@@ -111,7 +111,7 @@ async def within(limit_s: float, work: Callable[[], T]) -> T:
 
 
 class Lines:
-    """A pool of connections to `uri`. The pool is usable only while its event connection is alive. All methods block."""
+    """A pool of connections to `uri`. The pool is usable only while the connection for events is alive. All methods block."""
 
     def __init__(self, uri: str, hear: Hear) -> None:
         self._uri, self._hear = uri, hear
@@ -151,7 +151,7 @@ class Lines:
             self._give(connection)
 
     def warm(self) -> None:
-        """Open some connections in advance, because connecting takes longer than suspending a VM. Raises as `line` does."""
+        """Open connections in advance, so that connecting does not delay an urgent VM suspend. Raises libvirtError, Fault."""
         with contextlib.ExitStack() as stack:
             for _ in range(LINES_WARM):
                 stack.enter_context(self.line())
@@ -188,7 +188,7 @@ class Lines:
             _end(connection)
 
     def close(self) -> None:
-        """Close all connections. A connection in use is closed when its call returns. May hang as long as libvirtd does."""
+        """Close all connections. A connection in use is closed when its call returns. Blocks for as long as libvirtd hangs."""
         with self._changed:
             self._closed = True
             idle, self._idle = self._idle, []
@@ -251,7 +251,7 @@ _turning: list[threading.Thread] = []
 
 
 def _run_event_loop() -> None:
-    """Start libvirt's event loop before the first connection. A process has only one, and it cannot be stopped."""
+    """Start libvirt's event loop before the first connection. The loop is process-wide and cannot be stopped."""
     with _once:
         if _turning:
             return

@@ -19,8 +19,8 @@ from corolistener.ids import NodeId
 COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
 """XML namespace of an instance's label: `<corocopy:copy generation="7" definition="…" suspended="user" ending="asked"/>`.
 
-- `suspended`: `user` if the user suspended the VM. `node` if this node suspended the VM and has not informed the other nodes
-  yet.
+- `suspended`: is `user` if a user suspended the VM. It is `node` if this node suspended the VM and has not informed the other
+  nodes yet.
 - `ending`: present if we asked the guest to shut down.
 - `definition`: the checksum of the VM's definition. A migration target needs this value, because the VM is not defined there
   yet.
@@ -33,7 +33,7 @@ NUMBER = re.compile("[0-9]{1,18}")
 CONTROLLER = re.compile("<controller .*?</controller>")
 MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
-"""Matches drives that must not get a startupPolicy: optional drives already have one, and network drives do not support it."""
+"""Matches drives to which we add no startupPolicy: drives that are already optional, and network drives (unsupported)."""
 POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
 PASSED = {
     "tpm": "devices/tpm/backend[@type='passthrough']",
@@ -222,7 +222,7 @@ def copy_element(generation: int, definition: str, suspended: str = "", ending: 
 
 
 def optional_media(xml: str) -> str:
-    """Return the definition with optional CDs and floppies: if an image is missing, the VM starts with an empty drive."""
+    """Make the CDs and floppies in a definition optional: if an image is missing, the VM starts with an empty drive."""
 
     def optional(drive: re.Match[str]) -> str:
         if OPTIONAL.search(drive[0]):
@@ -233,7 +233,7 @@ def optional_media(xml: str) -> str:
 
 
 def canonical(xml: str) -> bytes:
-    """Return the definition in canonical form, so that the same VM has the same bytes on every node and with any libvirt.
+    """Return the definition in canonical form, so that a VM's XML is identical on all nodes and libvirt versions.
 
     The result omits the instance's label and the attributes that `optional_media` adds. The result includes secrets (console
     passwords), because the VM needs them on any node.

@@ -1,9 +1,9 @@
 """Watches the files in which libvirt keeps definitions, because libvirt sends no event for some changes.
 
-`virsh snapshot-create-as --disk-only` adds an overlay file to a disk and sends no event at all (libvirt 9.0). A change of only
-the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the definition to a file
-each time, and checking the times of those files every second is cheap. The same check detects snapshots (libvirt keeps a
-directory per VM), `virsh autostart` (which creates a link) and `virsh managedsave-remove`.
+`virsh snapshot-create-as --disk-only` adds an overlay file to a disk and sends no event at all (libvirt 9.0). A change that
+affects only the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the
+definition to a file each time, and checking the modification times of those files every second is cheap. The same check detects
+snapshots (libvirt keeps a directory per VM), `virsh autostart` (which creates a link) and `virsh managedsave-remove`.
 """
 
 import os
@@ -30,7 +30,8 @@ class DefinitionFiles:
     def changed(self) -> frozenset[VmName]:
         """Return the VMs whose files were written, created or removed since the last call.
 
-        Never raises. An unreadable directory counts as empty, which is acceptable because running VMs are reread every minute.
+        Never raises. An unreadable directory counts as empty. This is acceptable because the daemon also rereads all running
+        VMs every minute.
         """
         found: dict[tuple[str, VmName], Stamp] = {}
         for directory in self._directories:

@@ -1,7 +1,7 @@
 """The effect of lanes `vm:NAME`: reports the state of this node's VMs, and carries out actions on them.
 
-Reports and actions stay in order. A VM is read again after every libvirt event and after every action. If an action on the VM
-ended during a read, the read is repeated. So a state from before an action is never reported after it.
+A VM's state is read again after every libvirt event and after every action. If an action on the VM
+ended during a read, the read is repeated. So a report that follows an action never shows the state from before the action.
 """
 
 import asyncio
@@ -45,14 +45,14 @@ T = TypeVar("T")
 RECONNECT = Backoff(first_ms=100, most_ms=3000)
 LOOKS_MOST = 4
 LOOK_S, LIST_S = 15.0, 60.0
-"""Timeouts for reading one VM and all VMs. These reads are normally fast, so a timeout means that libvirt hangs, even if it
-still answers keepalives."""
+"""Timeouts for reading one VM and all VMs. These reads are normally fast, so a timeout means that libvirt hangs, even if
+libvirt still answers keepalives."""
 CLOSE_S = 5.0
 REFRESH_S = 60.0
-"""Interval between full checks. They find changes for which libvirt sends no event, such as a change of memory or CPUs in a
-definition, or a dead storage server."""
+"""Interval between full checks of all VMs. These checks find changes for which libvirt sends no event, such as a change of
+memory or CPUs in a definition, or a dead storage server."""
 LACKS_S = 5.0
-"""Interval between capacity measurements while this node lacks something that a VM needs, such as a bridge."""
+"""Interval between checks of this node's resources while a resource that a VM needs, such as a bridge, is missing."""
 
 FACTS = {"defined": "vm-definition-stays", "discarded": "vm-memory-discarded"}
 """Maps the keys in the `facts` of an action's outcome to log codes."""
@@ -112,7 +112,7 @@ class Hypervisor:
         self._spawn(self._keep())
 
     async def close(self) -> None:
-        """Disconnect from libvirt. The VMs do not change."""
+        """Disconnect from libvirt. The VMs are not affected."""
         tasks, self._tasks = list(self._tasks), set()
         for task in tasks:
             task.cancel()
@@ -197,7 +197,7 @@ class Hypervisor:
                     self._look_at(name)
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
-        """Return the active declared pools. Caches pool paths, so that disks in a vanished pool are not treated as local."""
+        """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
         paths, active = await within(LOOK_S, lambda: find_pools(lines, self._settings.shared_storage))
         known, self._pools = self._pools, {**self._pools, **paths}
         if known != self._pools:
@@ -216,7 +216,7 @@ class Hypervisor:
         self._why = why
 
     def _drop(self, lines: Lines) -> None:
-        """Forget a connection. It is closed in a thread, because closing may hang as well."""
+        """Discard a connection to libvirt. The connection is closed in a thread, because closing can hang."""
         known, self._listed, self._lines = self._listed, False, None
         self._life += 1
         if known:
@@ -226,7 +226,7 @@ class Hypervisor:
         asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(_silent)
 
     def _hear_from(self, life: int) -> Callable[[Told], None]:
-        """Return the event callback for one connection. It runs in libvirt's thread and forwards events to the asyncio loop."""
+        """Return a callback that forwards one connection's events from libvirt's thread to the asyncio loop."""
         loop = asyncio.get_running_loop()
 
         def hear(news: Told) -> None:
@@ -265,9 +265,9 @@ class Hypervisor:
                 self._spawn(self._remeasure(self._lines))
 
     def manage(self, names: Mapping[str, VmName]) -> None:
-        """Set the managed VMs, by UUID. This map is used to identify orphaned QEMU processes that libvirt has no record of."""
+        """Set the managed VMs, by UUID. The UUIDs identify orphaned QEMU processes, which libvirt no longer tracks."""
         if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
-            self._lost.set()  # force a reconnect, which terminates the orphaned process
+            self._lost.set()  # force a reconnect: orphaned processes are terminated on connect
         self._managed = names
 
     async def _remeasure(self, lines: Lines) -> None:
@@ -305,7 +305,7 @@ class Hypervisor:
             self._look_at(name)
 
     async def _define_again(self, lines: Lines, sights: dict[VmName, Inspection]) -> None:
-        """Restore the definitions of running VMs, if libvirt has lost them while we were disconnected."""
+        """Restore any definition of a running VM that libvirt lost while we were disconnected."""
         for name, inspected in list(sights.items()):
             was = self._sights.get(name)
             runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
@@ -359,7 +359,7 @@ class Hypervisor:
         except (Fault, TimeoutError) as error:
             if life == self._life:
                 self._away(words(error) if str(error) else "it does not answer")
-                self._lost.set()  # the state is unknown if it cannot be read: reconnect
+                self._lost.set()  # reconnect, because the VM's state is now unknown
         finally:
             self._looking.discard(name)
             if name in self._stale:
@@ -367,8 +367,8 @@ class Hypervisor:
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
-        # If the same instance is still listed, this state may have been read before the VM stopped. So keep any stop event for
-        # the next read.
+        # If libvirt still lists the same instance, this read may be older than a recorded stop event. So keep the stop event
+        # for the next read.
         by_user = None if same_instance(inspected, was) else self._ends.take(name)
         self._notice(name, inspected, was)
         if inspected is None:
@@ -391,7 +391,7 @@ class Hypervisor:
 
         - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
         - A pause caused by our own cancelled suspend is not attributed to a user.
-        - An instance that we are starting is reported with the pause reason CALL, because it stays paused until we resume it.
+        - An instance that we are starting is reported as paused by a call (CALL), because it stays paused until we resume it.
         """
         name = observed.vm.name
         if observed.state is VmState.RUNNING:
@@ -406,13 +406,13 @@ class Hypervisor:
         return observed
 
     def _name(self, name: VmName, uuid: str, saved: int) -> None:
-        """Report a definition that appeared, disappeared or changed its UUID, and any change of the VM's saved memory."""
+        """Notify the core if a VM was defined or undefined, or if its UUID or its saved memory image has changed."""
         if self._named.get(name, ("", 0)) != (uuid, saved):
             self._named.update({name: (uuid, saved)}) if uuid else self._named.pop(name)
             self._observe(DefinitionSeen(name, uuid, saved))
 
     def _define(self, inspected: Inspection) -> None:
-        """Report a new definition to the core. This must precede the report of the instance that refers to it."""
+        """Report a new definition to the core. Call this before reporting an instance that uses the definition."""
         definition = inspected.observed.vm.definition if inspected.observed is not None else ""
         if definition and inspected.text and self._defined.get(inspected.name) != definition:
             self._defined[inspected.name] = definition
@@ -441,7 +441,7 @@ class Hypervisor:
         return tuple((name, inspected.why) for name, inspected in sorted(self._sights.items()) if inspected.why)
 
     def migrations(self) -> dict[VmName, tuple[int, int]]:
-        """The VMs that are migrating away, with the bytes transferred and the bytes left (0, 0: not known yet)."""
+        """Return each outgoing migration's VM, transferred bytes and remaining bytes. Both counts are 0 while unknown."""
         return dict(self._flights.progress)
 
     @property
@@ -457,8 +457,8 @@ class Hypervisor:
         if lines is None:
             raise EffectError(kind, f"the hypervisor does not answer: {self._why}")
         if isinstance(action, StartVm) and (was := self._sights.get(action.vm.name)) is not None:
-            # Forget the previous instance, as the core already has. Otherwise a delayed read could find the old instance gone,
-            # and the core would conclude that the new instance has stopped.
+            # Forget the VM's previous instance; the core has already done so. Otherwise a delayed read could report the end of
+            # the old instance, and the core would conclude that the new instance has stopped.
             self._sights[action.vm.name] = replace(was, id=-1, observed=None)
         flight = self._flights.perform(
             action, lines, self._guard(lines), self._definition, self._keep_text, self._settings, self._ends
@@ -475,7 +475,7 @@ class Hypervisor:
         return outcome
 
     def _guard(self, lines: Lines) -> Callable[[Domain, bool], str]:
-        """Return a function for worker threads. It returns "" if the cluster manages a domain, otherwise the reason."""
+        """Return a callback for worker threads. The callback returns why a domain is unmanaged, or "" for a managed domain."""
 
         def why(domain: Domain, anew: bool) -> str:
             name = VmName(domain.name())
@@ -487,7 +487,7 @@ class Hypervisor:
         return why
 
     def _landed(self, name: VmName) -> None:
-        """Called when a libvirt call returns: marks earlier reads of the VM as stale, and reads the VM again."""
+        """Handle the end of a libvirt call: mark earlier reads of the VM's state as stale, and read the state again."""
         self._turns[name] += 1
         self._look_at(name)
 

@@ -1,6 +1,6 @@
 """Tracks the libvirt calls that are in flight. A call can still take effect after its caller has stopped waiting.
 
-So a VM is guaranteed to be suspended or stopped only after all calls that could make it run have returned.
+So a VM is not reliably suspended or stopped while any call that could start or resume the VM is still in flight.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ class Flight:
 
 
 class CallsInFlight:
-    """All calls in flight. `landed` is called for every call that has returned, before its caller continues."""
+    """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues."""
 
     def __init__(self, landed: Callable[[VmName], None]) -> None:
         self._landed = landed
@@ -99,7 +99,7 @@ class CallsInFlight:
         """Run `work` in a thread, and call `back` when `work` has returned.
 
         Cancellation sets `call.given_up`, but does not stop the thread. At most SLOW_MOST `slow` calls run at once. A slow call
-        occupies its slot until it returns, even after a cancellation.
+        counts toward this limit until the call returns, even after a cancellation.
         """
         if slow:
             await self._slow.acquire()

@@ -1,4 +1,4 @@
-"""Reads the state of VMs from libvirt. Everything here blocks: it runs in a thread."""
+"""Reads the state of VMs from libvirt. All functions block, so they must run in a worker thread."""
 
 import contextlib
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ from corolistener.ids import NodeId, VmName
 LOOKS_MOST = 5
 DEFINITION = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
 STILL = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_CRASHED)
-"""States in which an instance executes nothing. pmsuspended is not one of them, because the guest may wake up by itself."""
+"""States in which a VM instance executes no code. pmsuspended is excluded, because the guest may wake up by itself."""
 PAUSES = {
     libvirt.VIR_DOMAIN_PAUSED_UNKNOWN: Pause.CALL,
     libvirt.VIR_DOMAIN_PAUSED_USER: Pause.CALL,
@@ -125,8 +125,8 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
     if (state, reason) == REVERTED and live.labelled_id != str(number):
-        # The VM was reverted to a snapshot, which restored an old label. Ignore that label: the memory is not outdated, because
-        # the disks were reverted too.
+        # The VM was reverted to a snapshot, which restored an old label. Ignore the old generation in that label. The memory
+        # matches the disks, because the disks were reverted too.
         live = replace(live, generation=0, suspended="", ending=False)
     runs = VmState.SUSPENDED if state in STILL else VmState.RUNNING
     pause = paused(domain, state, reason, live)
@@ -176,7 +176,8 @@ def immovable(domain: Domain, live: Content) -> str:
 def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
     """Return why an instance is suspended.
 
-    The reasons USER and NODE come from the label in the instance's metadata. A running instance may still have the label USER.
+    The reasons USER and NODE come from the label in the instance's metadata. The label may still contain USER after the
+    instance has been resumed.
     """
     if state == libvirt.VIR_DOMAIN_CRASHED:
         return Pause.PANICKED
@@ -201,7 +202,7 @@ def working(domain: Domain) -> bool:
 
 
 def judge(name: VmName, written: Content, live: Content, rules: Rules, definition: str) -> tuple[Vm, str]:
-    """Return the VM's description for the planner, and the reason why the cluster does not manage the VM ("" if managed)."""
+    """Return the VM's description for the placement planner, and the reason why the VM is unmanaged ("" for a managed VM)."""
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks)))
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}

@@ -1,4 +1,4 @@
-"""Finds and terminates orphaned QEMU processes. libvirt loses track of them if it restarts without its state directory.
+"""Finds and terminates orphaned QEMU processes. libvirt loses track of QEMU if the libvirt state directory is lost.
 
 An orphaned VM keeps running, but no daemon can suspend it. Starting the VM again would create a second instance, so the
 orphaned process must be terminated first.
@@ -11,11 +11,11 @@ from pathlib import Path
 
 PROC = Path("/proc")
 TERM_MS, KILL_MS = 5000, 5000
-"""How long QEMU may take to close its images, and how long the kernel may take to remove a killed process."""
+"""Timeouts in ms: for QEMU to close its disk images after SIGTERM, and for the process to disappear after SIGKILL."""
 
 
 def processes() -> dict[str, int]:
-    """Map each VM's UUID to its QEMU pid. Other PID namespaces are skipped, because they belong to another libvirt."""
+    """Map each VM's UUID to its QEMU pid. Processes in other PID namespaces belong to another libvirt and are skipped."""
     here, found = os.readlink(PROC / "self/ns/pid"), {}
     for process in PROC.glob("[0-9]*"):
         try:

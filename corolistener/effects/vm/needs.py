@@ -1,4 +1,4 @@
-"""Extracts the resources that a VM needs from its definition (core/model/needs). Checks which files and devices exist here."""
+"""Lists the resources that a VM definition requires (core/model/needs), and checks which files and devices this node has."""
 
 import os
 import re
@@ -13,7 +13,7 @@ KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
 KIB = {"": 1, "k": 1, "kib": 1, "m": 1024, "mib": 1024, "g": 1024**2, "gib": 1024**2}
 ON_DISK = ("file ", "directory ", "hugepages ", "bridge ", "device ")
-"""Prefixes of the VM needs (such as files and directories) that can be checked without libvirt."""
+"""Name prefixes of the resources that a VM can require and that can be checked without libvirt, such as files."""
 ENDS = ("serial", "parallel", "console", "channel")
 """Character devices of a VM that are connected to a file, socket or device on the node."""
 FILES = ("os/kernel", "os/initrd", "os/dtb", "os/loader", "os/acpi/table", "devices/emulator", "devices/rng/backend")
@@ -24,7 +24,7 @@ FILE_ATTRIBUTES = (
 
 
 def needs_of(top: Element) -> Iterator[str]:
-    """Yield what a VM definition needs from a node, except disks and devices that bind the VM to its node."""
+    """Yield the resources that a VM definition requires. Omits disks, and omits devices that bind the VM to its node."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
         yield from sorted(of_cpu(cpu_of(top)))
@@ -84,7 +84,7 @@ def _kib(page: Element) -> int:
 
 
 def _end(end: Element) -> Iterator[str]:
-    """Yield the needs of a serial port or channel: a device on the node, or the directory of a file that QEMU creates."""
+    """Yield the resource that a serial port or channel requires: a device, or the directory in which QEMU creates a file."""
     source = end.find("source")
     path = source.get("path", "") if source is not None else ""
     if source is None or not path.startswith("/") or path.startswith("/dev/pts/"):

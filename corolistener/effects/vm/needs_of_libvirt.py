@@ -1,4 +1,4 @@
-"""Finds the resources that VMs need but this node's libvirt lacks: networks, filters, secrets, CPUs and machine types."""
+"""Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs and machine types."""
 
 import contextlib
 from collections.abc import Iterable
@@ -10,11 +10,11 @@ import libvirt
 from corolistener.effects.vm.connections import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
-"""A minimal CPU model that every x86 node supports. A single feature is tested by adding it to this model."""
+"""A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
 
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
-    """Return the needed resources that libvirt lacks. Ignores other kinds of resource. Blocks. Raises libvirtError."""
+    """Return the required resources that libvirt lacks. Checks only libvirt's resources. Blocks. Raises libvirtError."""
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")

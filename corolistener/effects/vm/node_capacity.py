@@ -1,4 +1,4 @@
-"""Measures this node's capacity for VMs: memory, CPUs, reachable shared storage, and what VMs need but this node lacks."""
+"""Measures this node's capacity for VMs: memory, CPUs and reachable shared storage. Also lists missing resources."""
 
 import asyncio
 from collections import defaultdict
@@ -19,7 +19,7 @@ ASK_S, PROBE_S = 15.0, 3.0
 
 
 class Room:
-    """Measures this node's capacity for VMs. A storage counts as unreachable for as long as its probe hangs."""
+    """Measures this node's capacity for VMs. A shared storage counts as unreachable while the check of that storage hangs."""
 
     def __init__(self, settings: VmSettings, me: NodeId) -> None:
         self._settings, self._me = settings, me

@@ -1,4 +1,4 @@
-"""The operations on a VM, one function per action. Everything here blocks: it runs in a thread, and may hang there.
+"""The operations on a VM, one function per action. All functions block and may hang, so they run in a worker thread.
 
 `Call.given_up` is checked before every step that cannot be undone, because the caller may have stopped waiting while the
 previous step hung. libvirt's own errors are raised unchanged.
@@ -45,7 +45,7 @@ GOING = (
 )
 """Pause reasons of libvirt jobs, such as a migration or dump. The VM may resume by itself when the job ends."""
 TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
-"""Matches libvirt's and QEMU's message if a migration failed because it could not be encrypted."""
+"""Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
 NO_TLS = (
     "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
     " or write migrate_tls = false in [vms]"
@@ -72,7 +72,7 @@ Text = Callable[[VmName, str], bytes]
 Keep = Callable[[VmName, bytes], None]
 """A callback that saves the XML of a VM definition before the definition is replaced."""
 Guard = Callable[[Domain, bool], str]
-"""A callback that returns "" if the cluster manages a domain, otherwise the reason. Passing True bypasses the cache."""
+"""A callback that returns why a domain is unmanaged, or "" if it is managed. True as second argument bypasses the cache."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class Call:
 
     @contextlib.contextmanager
     def on(self, name: VmName, uuid: str) -> Iterator[tuple[Connection, Domain | None]]:
-        """Yield a connection and the domain. Raises EffectError if the domain is another VM with the same name."""
+        """Yield a connection and the domain. Raises EffectError if the name now belongs to a different VM."""
         with self.lines.line() as connection:
             domain = find(connection, name)
             if domain is not None and is_other(domain, uuid):
@@ -109,7 +109,7 @@ def active(domain: Domain | None) -> bool:
 
 
 def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
-    """Define the VM as the ledger specifies, and create a suspended instance, labelled with its generation."""
+    """Define the VM as the ledger specifies, and start it suspended. The instance's label records the VM's generation."""
     with call.on(action.vm.name, action.vm.uuid) as (connection, domain):
         if active(domain):
             return Outcome(Result.DONE, facts=(("kept", "yes"),))
@@ -118,7 +118,8 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
             raise EffectError("StartVm", f"it would not be ours: {why}")
         outcome = DONE
         if domain.hasManagedSaveImage():
-            # Never start with a saved memory image: libvirt would restore it, even if another node has used the disks since.
+            # Never start with a saved memory image: libvirt would restore that memory, even if another node has changed the
+            # disks.
             if not 0 < (generation := saved(domain)) < action.generation:
                 use, discard = (commands.virsh(verb, domain.name()) for verb in ("start", "managedsave-remove"))
                 return Outcome(Result.REFUSED, f"its memory was saved here: `{use}` continues with it, `{discard}` discards it")
@@ -137,7 +138,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
 def _defined(call: Call, connection: Connection, domain: Domain | None, action: StartVm, text: Text, keep: Keep) -> Domain:
     """Define the domain as the action specifies, and return it. If the action names no definition, the present one is used.
 
-    An existing definition of the same VM is replaced, after its text has been stored.
+    An existing definition of the same VM is first saved as a backup, and then replaced.
     """
     wanted, other = action.vm.definition, _same(connection, action)
     if other is not None and other.isActive():
@@ -192,9 +193,9 @@ def _create(call: Call, domain: Domain) -> None:
 
 
 def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
-    """Write our label to the running instance, not to the definition. An empty label is removed.
+    """Write our metadata label to the running instance, not to the definition. If all values are empty, remove the label.
 
-    The label disappears when the instance stops, so a manually started instance does not inherit it.
+    The label disappears when the instance stops, so a manually started instance never has an old label.
     """
     if not (generation or suspended or ending):
         domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, LIVE)
@@ -237,7 +238,7 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
 def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> Outcome:
     """Suspend the VM, and ensure that it does not resume by itself.
 
-    - `starting`: True if our start of the VM is in flight. That start will leave the VM suspended.
+    - `starting`: True if our start of the VM is in flight. Such a start leaves the VM suspended anyway.
     - `migrating`: True if our migration of the VM is in flight. That migration is aborted.
     """
     with call.lines.line() as connection:
@@ -281,7 +282,7 @@ def _stays_still(state: int, reason: int, starting: bool) -> bool:
 
 
 def _unlabel(domain: Domain, by: str) -> None:
-    """Clear `suspended` in the instance's label if its value is `by`. Otherwise a later pause would get the wrong cause."""
+    """Clear the label's attribute `suspended` if it equals `by`, so that a later pause is not attributed to the wrong cause."""
     with contextlib.suppress(libvirt.libvirtError):
         if f'suspended="{by}"' in domain.metadata(ELEMENT, domain_xml.COPY, LIVE):
             _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
@@ -368,7 +369,7 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
 
 
 def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
-    """Migrate the VM live. Returns when it runs on the other node. Its definition moves with it."""
+    """Migrate the VM live. Returns when the VM runs on the other node. The definition moves with the VM."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("MigrateVm", "the VM has no instance on this node")
@@ -402,7 +403,7 @@ def progress(lines: Lines, name: VmName) -> tuple[int, int] | None:
 
 
 def edit(call: Call, action: EditVm) -> Outcome:
-    """Write the policy into the definition and the running instance, so that they agree. Also works for unmanaged VMs."""
+    """Write the VM's policy to both the definition and the running instance. Also works for unmanaged VMs."""
     with call.lines.line() as connection:
         domain = find(connection, action.name)
         if domain is None or is_other(domain, action.uuid):

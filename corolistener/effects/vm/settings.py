@@ -13,7 +13,7 @@ class Manage(Enum):
     """Selects the VMs that the cluster manages. A VM with `manage="no"` in its metadata is never managed."""
 
     SHARED = "shared"
-    """VMs with all disks on shared storage, which can therefore be started on another node."""
+    """Manage the VMs whose disks are all on shared storage. Such VMs can be started on another node."""
     TAGGED = "tagged"
     """VMs with `manage="yes"` in their metadata."""
     ALL = "all"

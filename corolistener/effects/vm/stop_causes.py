@@ -1,8 +1,8 @@
 """Determines why an instance stopped: a user stopped it, this daemon stopped it, it crashed, or it migrated.
 
-libvirt sends a SHUTDOWN event if the guest powered itself off or QEMU was terminated on the node. A STOPPED event follows. If a
-call to libvirt destroyed, shut down or saved the VM, the stop is attributed to a user, unless this daemon requested it. A
-crash, a killed QEMU and a migration are never attributed to a user.
+libvirt sends a SHUTDOWN event if the guest powered itself off or if a signal terminated QEMU. A STOPPED event follows. A stop
+through libvirt's API (destroy, shutdown or save) is attributed to a user, unless this daemon made the call. A crash, a killed
+QEMU and a migration are never attributed to a user.
 """
 
 import math
@@ -13,7 +13,7 @@ import libvirt
 from corolistener.ids import VmName
 
 STOPPED_S = 10.0
-"""Maximum delay of libvirt's event after we have destroyed an instance."""
+"""Maximum delay of libvirt's STOPPED event after we have destroyed an instance."""
 SHUT_DOWN_S = 900.0
 """If a guest shuts down within this time after our shutdown request, the shutdown is attributed to the request."""
 WILFUL = (
@@ -35,7 +35,7 @@ REMEMBERED = {
 
 
 class Ends:
-    """Records why instances stopped, until the cause is reported to the core. `clock` returns the time in seconds."""
+    """Stores the cause of each VM stop until that cause is reported to the core. `clock` returns the time in seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -58,7 +58,7 @@ class Ends:
     def stopped(self, name: VmName, detail: int) -> None:
         """Record libvirt's STOPPED event, and decide whether a user stopped the instance."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
-        if self._asked.get(name) != math.inf:  # inf: our stop call is still running, and will set the real deadline later
+        if self._asked.get(name) != math.inf:  # inf means that our stop call is still running and has no deadline yet
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN

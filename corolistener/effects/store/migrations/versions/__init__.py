@@ -1,1 +1,1 @@
-"""One file for each version of the schema. A released file never changes."""
+"""One migration file for each version of the schema. A file must never be changed after its release."""

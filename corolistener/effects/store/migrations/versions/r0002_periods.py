@@ -1,4 +1,4 @@
-"""Adds the tables of periods and an index on event codes. Fills `placement` and `configuration` from existing events."""
+"""Adds the state history tables and an index on event codes. Fills `placement` and `configuration` from existing events."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def _table(name: str, key: tuple[str, ...], **columns: Any) -> sa.Table:
 
 
 def _periods(*codes: str) -> list[dict[str, Any]]:
-    """Return a period for each event with these codes. The node's next event about the same VM or file ends the period."""
+    """Return a period for each event with these codes. A period lasts until the node's next event about the same VM or file."""
     kinds: dict[str, Any] = {
         "id": NUMBER,
         "node": NUMBER,
