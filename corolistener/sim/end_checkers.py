@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
-    """Return a violation if the daemon restarts a VM on this node although the user has shut it down and requested no start.
+    """Return a violation if the daemon restarts a VM that its user has shut down and has not asked to start again.
 
     The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost
     before the shutdown event arrived, the daemon missed the event, so the start is allowed.
@@ -24,7 +24,7 @@ def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: Sta
     if not isinstance(action, StartVm) or down is None or down.node != node or vm_world.users.wanted.get(name):
         return None
     if not action.vm.is_same(vm_world.users.vms[name].uuid):
-        return None  # the recorded shutdown was that of an earlier VM with this name
+        return None  # the recorded shutdown concerns an earlier VM with the same name
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None
     heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], vm_world.nodes[node].hypervisor

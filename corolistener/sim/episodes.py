@@ -29,7 +29,7 @@ MET = (
 
 
 def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: frozenset[str]) -> list[Entry]:
-    """Generate up to three random groups of faults between `begin` and `end`. `barred`: faults that must not occur."""
+    """Generate up to three random fault sequences between the times `begin` and `end`, without the `barred` faults."""
     found = list[Entry]()
     for _ in range(dice.choice((0, 1, 1, 2, 3))):
         found += dice.choice(EPISODES)(dice, nodes, begin + dice.choice((0, 1000, 5000, 15_000)))

@@ -1,7 +1,7 @@
 """Faults outside the assumptions of safety.md: an operator or a fence agent declares a node off while its VMs still run.
 
-The cluster cannot prevent a double run then. The checkers require that the double run ends as soon as the node's daemon works
-again, and that the cluster logs the false proof.
+The cluster then cannot prevent a VM from running on two nodes. The checkers require that one instance stops as soon as the
+node's daemon works again. The cluster must also log that the report was false.
 """
 
 from collections.abc import Sequence
@@ -16,13 +16,15 @@ if TYPE_CHECKING:
     from corolistener.sim.world import Daemon, World
 
 CONFIRMS_AFTER_MS = 9000
-"""The operator waits until the node has left the ring and the longest lease of the random runs has expired."""
+"""How long the operator waits before confirming that a node is off. After this time the node has left the ring, and even the
+longest lease of the random runs has expired."""
 
 
 def _misjudged(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     """Isolate a node and pause its daemon, so that its VMs keep running. Then make a false report that the node is off.
 
-    `words[0]` says who errs: an `operator` confirms without looking, or the node's fence `agent` reports success too early.
+    `words[0]` selects the source of the report: an `operator` who confirms without checking, or a fence `agent` that reports
+    success too early.
     """
     vm_world, daemon = world.vm_world, world.daemons.get(node)
     if vm_world is None or daemon is None or not daemon.responsive or ProofKind.SUSPEND in vm_world.options.proofs:
@@ -48,10 +50,10 @@ def _misjudged(world: "World", node: NodeId, words: Sequence[str]) -> Undo | Non
 
 
 def _errs(world: "World", daemon: "Daemon") -> bool:
-    """Return whether a false report may be made now. If so, mark the node's running instances as outside the guarantee.
+    """Return whether the node may be falsely reported as off now. If so, allow its running VMs to also run on another node.
 
-    The error must affect only these instances, so that all other checks stay strict. So the node must not hold the service or
-    a lease, and must not be starting or receiving a VM.
+    The false report must affect only these VMs, so that all other checks stay strict. Therefore the node must not run the
+    service, hold a lease, or be starting or receiving a VM.
     """
     assert world.vm_world is not None
     machine, hypervisor = daemon.machine, world.vm_world.nodes[daemon.machine.id].hypervisor

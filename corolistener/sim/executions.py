@@ -57,9 +57,11 @@ class Executions:
             self.twice.discard(vm)
 
     def overtaken(self, each: Interval, now: int, lag_ms: int = 0) -> bool:
-        """Return whether a user started the VM here just as the cluster moved it away. If so, mark the instance as rogue. This
-        is the case if the start is so recent that the hypervisor's event may not have reached the daemon yet. `lag_ms` is the
-        additional delay of that hypervisor's events.
+        """Return whether a user started this instance just as the cluster moved the VM to another node.
+
+        This is the case if the start is so recent that the daemon may not have received the hypervisor's event yet. The
+        instance is then marked as rogue (running on the wrong node). `lag_ms` is the additional delay of the hypervisor's
+        events.
         """
         if each.by_hand and now <= each.since + NEWS_MS[2] + lag_ms:
             self.now[each.vm][each.node] = replace(each, rogue=True)
@@ -67,7 +69,8 @@ class Executions:
         return False
 
     def misjudge(self, node: NodeId) -> None:
-        """Mark the node's current intervals as rogue, because the node was wrongly declared off."""
+        """Mark the node's running VMs as rogue (they may also be started elsewhere), because the node was wrongly declared
+        off."""
         for each in self.on(node):
             self.now[each.vm][node] = replace(each, rogue=True)
 

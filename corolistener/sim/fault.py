@@ -20,7 +20,7 @@ Drawn = tuple[int, str, str, tuple[str, ...], int | None]
 class Fault:
     """A kind of fault.
 
-    - `strike`: starts the fault, and returns a function that ends the fault, or None.
+    - `strike`: starts the fault. Returns either None or a function that ends the fault.
     - `weight`: the relative probability of the fault in random runs.
     - `lasts`: the possible durations in ms.
     - `words`: generates random arguments for the fault.

@@ -183,7 +183,7 @@ def _device(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _address(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Simulate another program that removes the cloud IP if the node has it, and adds it otherwise."""
+    """Simulate another program that toggles the cloud IP on this node: removes the address if present, adds it if absent."""
     machine = world.machines[node]
     if not machine.powered:
         return
@@ -293,8 +293,7 @@ def _deaf_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 
 
 def _cut_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    """Choose which other nodes are cut off together with the target node. In at least half of all cases, there are no
-    others."""
+    """Choose which other nodes are cut off together with the target node. At least half of the time, the target is alone."""
     return tuple(f"n{node}" for node in sorted(dice.sample(nodes, dice.choice((0, dice.randint(0, len(nodes) - 1))))))
 
 

@@ -41,7 +41,7 @@ class Heap:
 
 
 def collect_seldom() -> None:
-    """Run the garbage collector less often. Meant for a process that simulates one large cluster.
+    """Run the garbage collector less often. Use this in a process that simulates one large cluster.
 
     Garbage collection would take a sixth of the run time and free very little, because nearly all objects live until the
     process exits.

@@ -23,8 +23,8 @@ from corolistener.sim.vm_events import EventSource, Tell
 from corolistener.sim.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of, name_of
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
-"""A function that returns another node's hypervisor, or None if it is down or unreachable. With the argument True, it always
-returns the hypervisor."""
+"""A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
+True, the function returns the hypervisor even then."""
 
 
 class Hypervisor(EventSource):
@@ -65,7 +65,7 @@ class Hypervisor(EventSource):
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
-            self.instances[action.name].ending = True  # set early: the daemon may die before the shutdown job runs
+            self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
         jobs = self.jobs.setdefault(name_of(action), deque())
         busy = jobs and (jobs[0].begun or jobs[0].arrives)
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
@@ -108,7 +108,7 @@ class Hypervisor(EventSource):
         self.heap.after(takes, lambda: self._end(name, job))
 
     def _make(self, name: VmName, job: Job) -> None:
-        """Create the instance of a starting VM. It has no generation label yet; the daemon reads the label after the start."""
+        """Create the instance of a VM that is being started. The instance does not have its generation label yet."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
@@ -150,7 +150,7 @@ class Hypervisor(EventSource):
         return self._apply(action, name, instance)
 
     def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
-        """Apply the action to this VM's instance, if the instance exists, and report the change."""
+        """Apply the action to the VM, and report the change. `instance` is the existing instance, if any."""
         match action:
             case StartVm() | ResumeVm():
                 if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
@@ -176,7 +176,7 @@ class Hypervisor(EventSource):
         return Outcome(Result.DONE)
 
     def _start(self, action: StartVm, instance: Instance | None) -> str:
-        """Start a VM. Returns why it cannot be started, or ''."""
+        """Start a VM. Returns the reason for a failure, or '' on success."""
         vm = action.vm
         if why := barred(self, vm):
             return why
@@ -192,7 +192,7 @@ class Hypervisor(EventSource):
         return ""
 
     def _resume(self, instance: Instance | None) -> str:
-        """Resume an instance. Returns why it cannot be resumed, or ''."""
+        """Resume an instance. Returns the reason for a failure, or '' on success."""
         if instance is None or instance.arriving:
             return "no such domain" if instance is None else "its memory is still arriving"
         if not instance.running and instance.pause in (Pause.BUSY, Pause.PANICKED):
@@ -344,7 +344,7 @@ class Hypervisor(EventSource):
             self.changed(instance.vm.name)
 
     def be_busy(self, name: VmName, lasts: int) -> None:
-        """Pause a VM for `lasts` ms, as a memory dump does. If the instance still exists then, it resumes automatically."""
+        """Pause a VM for `lasts` ms, as a memory dump does. Afterwards the instance resumes, if it still exists."""
         instance = self.suspend_by_hand(name, Pause.BUSY)
         since = self.heap.now
 
@@ -360,7 +360,7 @@ class Hypervisor(EventSource):
         self.heap.after(lasts, over)
 
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
-        """Terminate a VM: a user's action, or a crash if `by_user` is False. `late_ms` delays the report of the cause."""
+        """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
         instance = self.instances.pop(name, None)
         if instance is not None:
             self._halt(instance)

@@ -24,7 +24,7 @@ def barred(hypervisor: "Hypervisor", vm: Vm) -> str:
 def put_right(hypervisor: "Hypervisor", ledger: Ledger) -> set[str]:
     """Clear all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs.
 
-    A twin stays if it has replaced the first VM in the `ledger`.
+    A twin is not removed if the `ledger` lists the twin instead of the original VM.
     """
     ended = set()
     hypervisor.hidden.clear()

@@ -1,4 +1,4 @@
-"""Checks that VMs are identified by UUID. Detects actions on the wrong instance, and recognizes unmanaged instances.
+"""Checks that VMs are identified by UUID. The checks detect actions on the wrong instance, and recognize unmanaged VMs.
 
 The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def image(ledger: Ledger, name: VmName) -> VmName:
-    """Return the stable identifier (see `image_of`) of the VM that has this name in the ledger."""
+    """Return the identifier of the VM that has this name in the ledger. The identifier survives renames (see `image_of`)."""
     row = ledger.placements.get(name)
     return image_of(row.vm) if row is not None else name
 
@@ -39,10 +39,10 @@ def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
 
 
 def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
-    """Return a violation if the action affects a VM that has the name of a ledger row but a different UUID.
+    """Return a violation if the action affects a VM that has the same name as a VM in the ledger, but another UUID.
 
-    There is one exception: a node that has no lease, and whose stale ledger on disk does not list the name. Such a node cannot
-    tell whether the VM is managed. So the node suspends the instance, and resumes it once the VM turns out to be unmanaged.
+    A node is exempt if it has no lease and its stale ledger on disk does not list the name. Such a node cannot tell whether the
+    VM is managed. So the node suspends the instance, and resumes it once the VM turns out to be unmanaged.
     """
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
@@ -68,7 +68,8 @@ def _asked(vm_world: "VmWorld", name: VmName) -> bool:
 def forgets(vm_world: "VmWorld", ledger: Ledger, rows: Rows) -> str | None:
     """Return a violation if a VM's ledger row is removed without a valid reason.
 
-    The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or is named by `vm forget`.
+    The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or was removed with
+    `vm forget`.
     """
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:

@@ -1,6 +1,6 @@
 """Faults in which users and administrators hide, rename, undefine or duplicate VMs, or make them unmanaged.
 
-As in sim/vm_faults, the argument `vN` names a VM, and the argument `its` selects a VM of the affected node.
+As in sim/vm_faults, a fault's argument is either a VM name such as `v1`, or the keyword `its` for a VM of the affected node.
 """
 
 from collections.abc import Sequence
@@ -29,7 +29,7 @@ def _restart(world: "World", node: NodeId) -> None:
 
 
 def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Exclude the VM from adoption in this node's settings, and restart the daemon."""
+    """Change this node's settings so that the cluster does not adopt (start to manage) the VM, and restart the daemon."""
     if world.vm_world is None:
         return None
     name, hidden = _named(world, node, words[0]), world.vm_world.nodes[node].hypervisor.hidden

@@ -1,4 +1,4 @@
-"""An instance of a VM in a virtual hypervisor, and the definition that it is started from."""
+"""A VM instance in a simulated hypervisor, and the VM definition from which the instance is started."""
 
 import hashlib
 from dataclasses import dataclass, replace
@@ -12,7 +12,7 @@ from corolistener.wire import values
 
 UUID = "uuid-of-"
 BULKY, BULK = "bulky-", TEXT_MOST
-"""A VM definition with the prefix BULKY gets BULK bytes of padding, which makes it too large to store."""
+"""A VM definition with the prefix BULKY is padded with BULK bytes, so that the definition is too large to store."""
 
 
 @dataclass(slots=True, eq=False)
@@ -66,7 +66,7 @@ def definition(vm: Vm) -> bytes:
 
 
 def known_as(vm: Vm) -> Vm:
-    """Return a copy of the VM whose field `definition` is the hash of its definition text."""
+    """Return a copy of the VM, with the field `definition` set to the hash of the VM's definition text."""
     return replace(vm, definition=hashlib.sha256(definition(vm)).hexdigest()[:16])
 
 

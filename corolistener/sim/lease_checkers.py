@@ -17,7 +17,7 @@ SLACK_MS = 50
 
 
 class LeaseChecker:
-    """Checks that the lease of a node expires in time after a quorate view has excluded the node.
+    """Checks that a node's lease expires soon enough once a quorate view has excluded the node.
 
     - `without`: for each excluded node, the time of the exclusion and the lease duration that the view assumes for the node.
     """
@@ -27,7 +27,7 @@ class LeaseChecker:
         self.without: dict[NodeId, tuple[int, int]] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, or None. `able` holds the states of the nodes whose daemons have processed all events."""
+        """Return the first violation, or None. `able` holds the state of each daemon that has no unprocessed events."""
         self._account(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
@@ -57,8 +57,8 @@ class LeaseChecker:
                 self.without.pop(node, None)
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
-        """Return the lease duration of `node` according to the newest ledger of the nodes in `there`. If that ledger does not
-        list the node, return the duration from the common settings."""
+        """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that
+        ledger does not list the node, return the duration from the common settings."""
         newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)
         known = newest.ledger.known.get(node) if newest is not None else None
         return known.lease_ms if known is not None else self.world.options.timing.lease_ms

@@ -11,8 +11,7 @@ if TYPE_CHECKING:
 
 
 def locked_at_farewell(world: "World", node: NodeId) -> str | None:
-    """Return a violation if this node leaves gracefully while it still locks the image of a VM that other nodes may now
-    start."""
+    """Return a violation if this node leaves gracefully but still locks the disk image of a VM that other nodes may start."""
     vm_world, corosync = world.vm_world, world.totem.nodes.get(node)
     if vm_world is None or corosync is None or len(corosync.group) < 2:
         return None
@@ -31,7 +30,7 @@ def locked_at_farewell(world: "World", node: NodeId) -> str | None:
 
 
 def _blocks_start(vm_world: "VmWorld", node: NodeId, row: Placed) -> bool:
-    """Return whether the node has an instance of this VM that it must destroy so that other nodes can start the VM."""
+    """Return whether the node must destroy its instance of this VM before another node can start the VM."""
     instance = vm_world.nodes[node].hypervisor.instances.get(row.vm.name)
     exempt = instance is None or instance.arriving or row.frozen or not row.on or row.vm.name in vm_world.users.doubled
     return not exempt and row.node == node and not row.to

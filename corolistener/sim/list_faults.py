@@ -47,7 +47,7 @@ def join(world: "World", node: NodeId) -> bool:
     machine = world.machines[node]
     text = file_with(world, node)
     if text is None:
-        if _all_there(world):  # add one node at a time, because listed nodes that are still off endanger the quorum
+        if _all_there(world):  # add one node at a time: an added node that is still off puts the quorum at risk
             _ask(world, node, AddNode(ADDRESS % node, node))
         return False
     if not machine.powered:
@@ -64,14 +64,14 @@ def _all_there(world: "World") -> bool:
 
 
 def _ask(world: "World", node: NodeId, change: AddNode | RemoveNode) -> None:
-    """Send the request to a node other than `node`. Successive attempts rotate through the nodes."""
+    """Send the request to a node other than `node`. Each attempt uses the next node in turn."""
     others = [other for other in sorted(world.daemons) if other != node]
     if others:
         world.ask(others[world.requests % len(others)], change)
 
 
 def joining(world: "World", node: NodeId) -> None:
-    """Retry until the node has been added."""
+    """Keep trying to add the node to the cluster until the addition succeeds."""
     if not join(world, node):
         world.heap.after(AGAIN_MS, partial(joining, world, node))
 

@@ -56,7 +56,7 @@ class Machine:
     """Nonzero while this machine is suspended, and for one lease duration plus one watchdog timeout afterwards. A suspension
     pauses the machine's clock, so the checkers allow its lease and its watchdog to expire late."""
     went_back: int | None = None
-    """The ledger's write count at the time when its file was replaced with an older copy."""
+    """The number of ledger writes before the ledger file was rolled back to an older copy, or None without a rollback."""
     address: bool = False
     locks: set[Lock] = field(default_factory=set)
     service: bool = False
@@ -77,10 +77,10 @@ class Machine:
     """True if a fault prevents the daemon from starting."""
     status_lies: bool = False
     stop_ms: int = 0
-    """The duration of a service stop while a fault slows it down; 0 means the normal duration."""
+    """The time that the service needs to stop while a fault slows the stop down; 0 means the normal duration."""
     unkillable_ms: int = 0
-    """The time in ms that an unkillable service needs to stop, or 0 if the service can be killed. The simulator lets a kill
-    fail only if the other nodes wait longer than this time."""
+    """The time in ms that an unkillable service needs to stop, or 0 if the service can be killed. The service survives a kill
+    only if the other nodes wait longer than this time before they take over."""
     kills: int = 0
     """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
     able_since: int = 0
@@ -101,7 +101,7 @@ class Machine:
         return tuple(why for why, wrong in found if wrong)
 
     def found(self) -> HoldingsFound:
-        """Return the master's duties (cloud IP, locks, service) that a starting daemon finds still active on this machine."""
+        """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
         status = (self.service or self.primary) is not self.status_lies
         return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
 
@@ -229,8 +229,7 @@ class Port:
         self._begin, self._heap = begin, heap
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        """Begin the action. An exception also aborts the simulation, because the lane would only report the action as
-        failed."""
+        """Begin the action. An exception aborts the whole simulation, because otherwise it would look like a failed action."""
         try:
             return self._begin(action, finish)
         except Exception as error:

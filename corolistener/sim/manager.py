@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | None:
     """Handle RelocateVms like a careless manager: request the start of each VM on all nodes at once, in reverse node order, and
-    report success without waiting.
+    report success without waiting for the starts.
 
     With the fault `relocate-lies`, and sometimes at random, report success without requesting any start. Returns None for all
     other actions.

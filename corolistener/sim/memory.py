@@ -23,11 +23,12 @@ class Backup:
 
 @dataclass(slots=True)
 class Memory:
-    """The simulated ledger file of one node, with the version that was written last.
+    """The simulated ledger file of one node, including the most recently written version.
 
     - `full`: True if writes fail.
     - `heard`: the newest version that each other node had announced at the time of the last write.
-    - `doubt`: why the file is not trusted, or ''. Set if the file was detectably replaced (see effects/ledger_sqlite).
+    - `doubt`: why the file is not trusted, or ''. Set if the daemon can detect that the file was replaced (see
+      effects/ledger_sqlite).
     - `backups`: earlier contents of the file, oldest first.
     - `backed_up`: True if backups are made.
     """
@@ -39,7 +40,7 @@ class Memory:
     heard: dict[NodeId, Version] = field(default_factory=dict)
     doubt: str = ""
     was: Version = Version()
-    """The ledger version on this disk before the file was rolled back. Reset when the whole file is rewritten."""
+    """The ledger version on this disk before the file was rolled back. Cleared when the whole file is rewritten."""
     backups: deque[Backup] = field(default_factory=lambda: deque(maxlen=MOST))
     backed_up: bool = True
     writes: int = 0
@@ -61,8 +62,8 @@ class Memory:
     def restore(self, backup: Backup, doubt: str) -> None:
         """Replace the ledger file with a backup.
 
-        `doubt` tells the daemon why it must not trust the file. Pass '' if the replacement cannot be detected,
-        because the markers that identify the file were restored, too.
+        `doubt` tells the daemon why it must not trust the file. Pass '' if the file's identity markers were restored too, so
+        that the daemon cannot detect the replacement.
         """
         self.was = max(self.was, self.version)
         self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt

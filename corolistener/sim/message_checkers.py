@@ -1,4 +1,4 @@
-"""Checks that heartbeats are never held up by other messages, whichever node sends those messages."""
+"""Checks that other messages, from any node, never delay a heartbeat."""
 
 from typing import TYPE_CHECKING
 
@@ -38,7 +38,7 @@ class MessageChecker:
         return None
 
     def _well(self, node: NodeId, daemon: "Daemon") -> bool:
-        """Return whether the daemon is healthy. With a healthy daemon and ring, only other messages can delay a heartbeat."""
+        """Return whether the daemon is healthy. If the ring is healthy too, only other messages can delay a heartbeat."""
         joined = daemon.connected and self.world.totem.nodes[node].joined
         # A daemon whose core has failed sends no heartbeats. Such daemons are checked in sim/broken_checkers.
         return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None

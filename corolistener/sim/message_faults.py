@@ -35,7 +35,7 @@ def _stalls(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def long_text(text: bytes, size: int) -> bytes:
-    """Return `text`, a corosync.conf, padded with about `size` bytes of comments. The padding compresses poorly, so the
+    """Return the corosync.conf in `text`, padded with about `size` bytes of comments. The padding compresses poorly, so the
     messages that carry the file are long, too."""
     remark, word = b"", text
     while len(remark) < size:

@@ -1,7 +1,7 @@
 """Checks how paused VMs are resumed (safety.md, rule 11).
 
 A VM may be resumed only if the reason for its pause permits that, and a failed resume must be retried with a back-off. The
-checker keeps its own record of hypervisor requests and user actions, and never uses the core's record.
+checker keeps its own record of hypervisor requests and user actions, and never relies on the state of the core under test.
 """
 
 from collections import defaultdict
@@ -50,8 +50,8 @@ class Pauses:
         return self._too_often(node, name, daemon, now)
 
     def _too_often(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
-        """Return a violation if too many resumes in a row were followed by an I/O error. The count starts again when the VM has
-        crashed and was started again."""
+        """Return a violation if too many resumes in a row were followed by an I/O error. The count is reset when the VM gets a
+        new instance, for example after a crash."""
         times = self.resumes[node, name, daemon]
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         if self.instance.get((node, name)) is not instance:

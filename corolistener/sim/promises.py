@@ -1,5 +1,8 @@
-"""Checks that a daemon never runs a VM after reporting that it has given the VM up, or before the VM has completely migrated to
-its node (safety.md, "Promises" and "Moves")."""
+"""Checks two rules about VM starts (safety.md, "Promises" and "Moves").
+
+A daemon must not run a VM after reporting that it has stopped trying to start the VM. A migration target must not run a VM
+before the migration is complete.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -13,8 +16,8 @@ if TYPE_CHECKING:
 
 
 class Promises:
-    """Checks VM starts against the last inventory that each daemon sent. A restarted daemon is not bound by the inventory of
-    the previous process."""
+    """Checks VM starts against the last inventory (list of instances) that each daemon sent. After a daemon restart, the
+    inventory of the previous process no longer applies."""
 
     def __init__(self, world: "World") -> None:
         self.world = world

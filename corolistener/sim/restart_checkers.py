@@ -21,9 +21,10 @@ if TYPE_CHECKING:
 
 WATCHED_MS = 15_000
 EARLY_MS = 500
-"""A restarted daemon must start this many ms before `restart_ms` expires, because it also needs time to join the group."""
+"""The margin in ms that a restarted daemon needs to join the group. The daemon must start at least this long before
+`restart_ms` expires."""
 NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
-"""Reasons for suspending a VM or stopping the service. In a stable cluster, only a daemon restart can cause them."""
+"""Reasons for suspending a VM or stopping the service. In a stable cluster, these reasons arise only from a daemon restart."""
 
 
 @dataclass(slots=True)
@@ -86,9 +87,9 @@ class RestartChecker:
         if not self._cluster_stable(node, each):
             return False
         if each.next is None and world.machines[node].barred:
-            return False  # the daemon cannot start, and cli/let_go may have released its duties
+            return False  # the daemon cannot start, so cli/let_go may have stopped the service
         if world.machines[node].status_lies:
-            return False  # a new process checks the service once, and stops it if the hook reports it as broken
+            return False  # a new daemon checks the service at startup, and a false result makes it stop the service
         if each.next is None and daemon is not None and past < world.options.timing.restart_ms - EARLY_MS:
             each.next = daemon
         if each.next is None:
@@ -97,7 +98,7 @@ class RestartChecker:
         return going and self._files(each.ring) == each.files and past < WATCHED_MS
 
     def _cluster_stable(self, node: NodeId, each: Restart) -> bool:
-        """Return whether the node's ring is unchanged and quorate, and its machines and other daemons have no faults."""
+        """Return whether the node's ring is unchanged and quorate, and no fault affects its machines or other daemons."""
         world, corosync = self.world, self.world.totem.nodes.get(node)
         if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
             return False
@@ -109,7 +110,7 @@ class RestartChecker:
         return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
 
     def _rest(self, able: dict[NodeId, State]) -> None:
-        """Record the daemons whose ring is quorate and has a settled view and a master. Only their restarts are checked."""
+        """Record the daemons in stable rings: quorate, with a settled view and a master. Only these daemons' restarts count."""
         world = self.world
         self.rested.clear()
         for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():

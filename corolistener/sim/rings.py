@@ -1,4 +1,4 @@
-"""Tracks the messages of one ring in their order, and how many of them each node has received."""
+"""Tracks the ordered messages of one ring, and how many of these messages each node has received."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -26,7 +26,7 @@ def group_news(
 
 @lru_cache(maxsize=256)
 def decoded(data: bytes, sender: NodeId) -> Message | Part:
-    """Decode a long message, once for all receivers. They can share the result, because it is immutable."""
+    """The id of the process that sent the message, or that joined or left the group."""
     return wire.decode(data, sender)
 
 

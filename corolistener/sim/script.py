@@ -62,7 +62,7 @@ class Block:
 
 @dataclass(slots=True)
 class Story:
-    """A parsed story file: the opening comment that explains its purpose (`reason`), and its blocks of commands."""
+    """A parsed story file: the opening comment that explains its purpose (`reason`), and the blocks of commands."""
 
     reason: list[str]
     blocks: list[Block]
@@ -103,7 +103,8 @@ def told(story: Story) -> str:
 
 
 class Teller(VmVerbs, FaultVerbs):
-    """Executes story commands. `play` returns the nodes' log entries and actions. `path` names the story in error messages."""
+    """Executes the commands of a story (scenario file). `play` returns the nodes' log entries and actions. `path` is the file
+    name for error messages."""
 
     def __init__(self, path: str = "story") -> None:
         self.path = path
@@ -216,7 +217,7 @@ class Teller(VmVerbs, FaultVerbs):
         seeds.heal(self.w, self._nodes(absent))
 
     def do_settle_for_good(self, *absent: str) -> None:
-        """Wait until the cluster has settled and stays stable. Raises Violated if it does not."""
+        """Wait until the cluster has settled and stays stable. Raises Violated if the cluster does not settle."""
         seeds.settle(self.w, self._nodes(absent))
 
     # Faults
@@ -316,7 +317,7 @@ class Teller(VmVerbs, FaultVerbs):
         self.w.machines[self._node(name)].reload_refused = state == "refused"
 
     def do_say(self, name: str, *words: str) -> None:
-        """Send bytes to the group that are not a valid message."""
+        """Send bytes that are not a valid message to the CPG group."""
         self.w.totem.say(self._node(name), " ".join(words).encode())
 
     def do_hand_edit(self, name: str, version: str = "+0") -> None:

@@ -1,4 +1,4 @@
-"""Story commands that start and end any fault of sim/faults, and that simulate upgrades and downgrades of the daemon."""
+"""Story commands that start and end the faults of sim/faults, or upgrade and downgrade the daemon."""
 
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import Instant, NodeId
@@ -37,7 +37,7 @@ class FaultVerbs:
         (self.undo.pop((fault, name)) or (lambda: None))()
 
     def do_install(self, level: str, *names: str) -> None:
-        """Install a daemon version that supports protocol levels up to `level` on these nodes, and restart their daemons."""
+        """Install another daemon version on these nodes, and restart the daemons. `level` is its highest protocol level."""
         for node in [NodeId(int(each.removeprefix("n"))) for each in names]:
             self.w.machines[node].protocol = int(level)
             if node in self.w.daemons:

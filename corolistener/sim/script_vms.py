@@ -106,7 +106,8 @@ class VmVerbs:
         - `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`
         - `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`
 
-        `vanish` destroys the VM so that it disappears from the hypervisor's list 1 s before the event with the cause arrives.
+        `vanish` destroys the VM. The VM disappears from the hypervisor's list at once, but the event with the cause arrives 1 s
+        later.
         """
         options = [word for word in words if "=" in word]
         plain = [word for word in words if "=" not in word]
@@ -212,7 +213,7 @@ class VmVerbs:
         self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason))
 
     def do_recover(self, name: str, *words: str) -> None:
-        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open with the replicas that are available."""
+        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open, using only the available replicas."""
         if words == ("ledger",):
             self.vm_world.open_ledger(_node(name))
         else:

@@ -1,5 +1,5 @@
 """Generates a whole random run from one seed: a cluster, its timing and a list of faults. At the end of the run all faults are
-lifted, and the cluster must settle.
+cleared, and the cluster must settle.
 
 The plan is complete before the run begins, and the simulation uses a separate random generator. So removing faults from a plan
 does not change the rest of the plan. `shrink` depends on this property.
@@ -34,15 +34,15 @@ HEALED_MS = 150_000
 STEADY_MS = 6_000
 CREATING_MS = 6_000
 LONGER = 0.25
-"""In runs with VMs, this fraction of the faults lasts five times as long. Otherwise few faults would outlast the timeouts for
-lost nodes, which are longer than the other timeouts."""
+"""In runs with VMs, this fraction of the faults lasts five times as long as usual. Otherwise few faults would outlast the
+timeouts for lost nodes, which are longer than the other timeouts."""
 PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
 PACES = (1, 1, 4, 12, 12)
 """Multipliers for the interval between faults in runs with VMs. Longer intervals let slow operations finish."""
 SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
-"""Each run enables only a fraction of all fault kinds (swarm testing), and picks that fraction from these values. With few
-kinds enabled, each kind occurs often and with little interference. Some bugs need the same kind three times in a row, which is
-unlikely among seventy kinds."""
+"""Each run enables only a fraction of all fault kinds (swarm testing), and picks that fraction from these values. Some bugs
+appear only if the same kind of fault occurs three times in a row. That is unlikely with all seventy kinds enabled, but likely
+with only a few."""
 TIMINGS = ((500, 5130), (500, 5130), (500, 5130), (200, 3000), (1000, 8000))
 """Pairs of heartbeat_ms and lease_ms that safety.md allows."""
 RECONCILE_MS = (90_000, 15_000, 5000, 1000)
@@ -53,8 +53,8 @@ INSTALLED = 0.1
 GOES_BACK = "store-goes-back"
 """The name of the fault that rolls a ledger file back.
 
-The fault is not used if nodes stay off, if the nodelist changes, or if votes are unequal. In such runs, the disks that
-remain after one rollback may not be a majority, and then the cluster correctly waits for an operator.
+The fault is not used if nodes stay off, if the nodelist changes, or if votes are unequal. In such runs, one rollback may leave
+no majority of intact disks. The cluster would then correctly wait for an operator.
 """
 IDENTITIES = 0.35
 """The fraction of runs in which users and administrators change the identity of VMs."""
@@ -75,7 +75,7 @@ class Plan:
     ends: int
     """The simulated time at which all faults are cleared, in ms."""
     vms: tuple[str, ...] = ()
-    """The arguments of the command `vms`; empty without VMs."""
+    """The arguments of the story command `vms`; empty if the run has no VMs."""
     absent: tuple[NodeId, ...] = ()
     """Nodes that stay off at the end of the run. Their VMs must run elsewhere."""
     later: tuple[NodeId, ...] = ()
@@ -198,7 +198,7 @@ def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
 
 
 def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
-    """Add nodelist changes to the plan. Remove anything that could then leave the ledger without a majority (GOES_BACK)."""
+    """Add nodelist changes to the plan. Drop rollbacks and permanent outages if the ledger could lose its majority."""
     options, entries, absent = plan.options, list(plan.entries), plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
     later, comings = draw_lists(plan.seed, nodes, now, plan.ends) if plain else ((), [])
@@ -244,8 +244,8 @@ def _entry(
 
 
 def _identities(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
-    """Generate a few faults that change VM identities. `vm-hidden` restarts a daemon, so that fault is omitted if `excluded`
-    forbids killing daemons."""
+    """Generate a few faults that change VM identities. The fault `vm-hidden` restarts a daemon, so it is omitted if `excluded`
+    contains the faults that kill daemons."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
     weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
     return [_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
@@ -298,7 +298,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.hung.clear()
         service_faults.restore(world, node)
         if world.vm_world is not None:
-            world.vm_world.go_on(node)  # first record when the hypervisor recovered: checkers count timeouts from then
+            world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
         if not machine.device:
             machine.device = True
             world.observe(node, DeviceCame())
@@ -323,7 +323,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
         world.pass_time(500)
         if world.vm_world is not None:
             world.vm_world.keep_up(absent)
-        for node in world.machines:  # like systemd, restart any corosync that exited (stale config) and any dead daemon
+        for node in world.machines:  # as systemd would, restart corosync and the daemon if they have exited
             world.start_corosync(node)
             world.start_daemon(node)
         if world.heap.now - asked >= list_faults.AGAIN_MS:
@@ -339,7 +339,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 
 def play(plan: Plan) -> Played:
-    """Run a plan. If a rule is violated, the result's field `violation` describes it."""
+    """Run a plan. If a rule is violated, the result's field `violation` has the details."""
     played = Played(plan)
     try:
         played.play()

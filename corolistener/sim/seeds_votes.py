@@ -98,8 +98,8 @@ def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
 
 
 def may_stay_off(options: QuorumOptions, nodes: list[NodeId], absent: tuple[NodeId, ...]) -> bool:
-    """Return whether the cluster works without the `absent` nodes. It does if the other nodes have a majority, the votes do not
-    change, and wait_for_all is not set."""
+    """Return whether the cluster works without the `absent` nodes. This is the case if the other nodes have a majority, the
+    votes do not change, and wait_for_all is not set."""
     votes = {node: options.votes_of(node - 1) for node in nodes}
     there = sum(count for node, count in votes.items() if node not in absent)
     most = 2 * there > sum(votes.values()) and 2 * there > sum(votes.values()) - options.device

@@ -1,10 +1,10 @@
-"""Checks that the service runs on only one node, even if stopping the service, its hook or the daemon fails.
+"""Checks that the service runs on only one node, even if a service stop, the service's hook or the daemon fails.
 
 There is one exception, a documented limitation (safety.md, rule 4). The service may still run on node A while it runs on node B
 if all of the following hold:
 - No member of B's ring can reach A.
 - A's daemon was running when these members lost contact with A.
-- A's daemon has failed since then, and is still down or has only just come back.
+- A's daemon has failed since then, and is still down or has only just recovered.
 """
 
 from collections.abc import Collection
@@ -28,7 +28,7 @@ If the machine's clock was frozen too, its lease still appears valid, and the da
 forms. So the grace period for stopping the service is counted from the formation of that ring.
 """
 SEEN_MS = 500
-"""The time within which an event in a ring reaches all daemons of that ring."""
+"""The time in ms within which all daemons of a ring learn of an event in that ring."""
 UNABLE_MOST_MS = 30_000
 
 
@@ -61,8 +61,8 @@ class Back:
 class ServiceChecker:
     """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup.
 
-    The first rule has an exception. To recognize it, the checker tracks which daemons have detected the outage of another
-    daemon.
+    The service may run twice if a daemon fails on an unreachable node. To recognize this case, the checker tracks which daemons
+    have detected the outage of another daemon.
     """
 
     def __init__(self, world: "World") -> None:
@@ -70,8 +70,8 @@ class ServiceChecker:
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.excused: dict[NodeId, Away] = {}
-        """For each node, the daemon outage during which its service is allowed to overlap with the service on another node. The
-        overlap is still allowed if the node rejoins the ring without a daemon."""
+        """For each node, the daemon outage that allows the service to run on this node and on another node at the same time.
+        This exception still applies if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
         """For each daemon, the nodes that have acted as master in any ring that the daemon was in."""
         self.changed: dict[object, tuple[object, int]] = {}
@@ -79,8 +79,8 @@ class ServiceChecker:
         self.lined: dict[Daemon, int] = {}
         """For each daemon, the time since which it has been in a quorate view."""
         self.together: dict[tuple[Daemon, NodeId], int] = {}
-        """The time at which a node entered a daemon's ring, keyed by (daemon, node). Kept until the daemon first sees a
-        master."""
+        """The time at which a node entered a daemon's ring, keyed by (daemon, node). The entry is removed when the daemon first
+        sees a master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
 
     def look(self) -> str | None:
@@ -109,20 +109,20 @@ class ServiceChecker:
         return None
 
     def _primaries(self) -> str | None:
-        """Return a violation if two databases accept writes. Frozen machines count, because they may resume and serve
-        clients."""
+        """Return a violation if the service runs on two nodes. The optional argument `starts` names a node that is about to
+        start the service. That node counts as already running the service."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"several nodes have a primary database: {found}" if len(found) > 1 else None
 
     def before(self, node: NodeId) -> str | None:
-        """Return a violation if starting the service on this node now would make it run on two nodes."""
+        """Return a violation if the service would run on two nodes once this node starts the service."""
         return self._twice(node)
 
     def _excused(self, node: NodeId, other: NodeId) -> bool:
         """Return whether the service is allowed to run on `node` although it also runs on `other`.
 
         This is allowed if the daemon of `node` failed after `other` had lost contact with `node`. That daemon must still be
-        down, or must have only just come back.
+        down, or must have only just recovered.
         """
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
@@ -133,13 +133,13 @@ class ServiceChecker:
             return self.excused.get(node) is away
         back, timing = self.back.get(node), self.world.options.timing
         if back is None or (back.dead and together and node not in self.excused):
-            return False  # only a paused daemon gets a grace period here: it rejoins the ring before it detects the pause
+            return False  # a paused daemon gets a grace period, because its node rejoins the ring before the pause is detected
         noticed_ms = timing.restart_ms if back.dead else FORMED_MS
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
 
     def _known(self, away: Away, other: NodeId) -> bool:
-        """Return whether any daemon in the ring of `other` has detected the daemon outage `away` or was informed of it."""
+        """Return whether any daemon in the ring of the node `other` knows of the daemon outage `away`."""
         nodes = self.world.totem.nodes
         ring = nodes[other].ring.nodes if other in nodes else ()
         return any(self.world.daemons.get(node) in away.known for node in ring)
@@ -147,7 +147,7 @@ class ServiceChecker:
     # Tracking which outages and masters each daemon has seen
 
     def _rings(self) -> "dict[object, list[Daemon]]":
-        """Return all rings, with the daemons that are connected in each."""
+        """Return all rings, each with its connected daemons."""
         rings = dict[object, "list[Daemon]"]()
         for node, corosync in sorted(self.world.totem.nodes.items()):
             daemon = self.world.daemons.get(node)
@@ -193,7 +193,7 @@ class ServiceChecker:
             self._spread_masters(daemons)
 
     def _spread_outages(self, rings: "dict[object, list[Daemon]]") -> None:
-        """Record which daemons know of an outage: those in a ring with the affected node, or with a daemon that already
+        """Record which daemons know of an outage. A daemon knows if its ring contains the affected node or a daemon that
         knows."""
         now, timing = self.world.heap.now, self.world.options.timing
         for node, away in self.away.items():
@@ -228,8 +228,8 @@ class ServiceChecker:
         return next(each.ring.nodes for each in self.world.totem.nodes.values() if each.ring.id == ring)
 
     def _started_too_soon(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """Check that the cluster's first master waited for the daemons of all nodes in the ring before acting. Waiting time in
-        an earlier ring is included."""
+        """Check that the cluster's first master did not act before the daemons of all nodes in the ring had time to start. Time
+        that the daemons spent waiting in an earlier ring counts too."""
         now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
         for ring, daemons in rings.items():
             acting = [daemon for daemon in daemons if daemon.pump.core.state.role.acting]
@@ -243,7 +243,7 @@ class ServiceChecker:
         return None
 
     def _still_awaited(self, ring: object, daemons: "list[Daemon]", master: "Daemon", wait_ms: int) -> list[NodeId]:
-        """Return the nodes of the ring that have no daemon yet. Omit a node if a member has already waited `wait_ms` for it."""
+        """Return the ring's nodes whose daemon the master must still wait for. The wait for each node ends after `wait_ms`."""
         now = self.world.heap.now
         spoken = set(master.pump.core.state.group.peers)
         there = spoken | {daemon.machine.id for daemon in daemons}
@@ -252,7 +252,7 @@ class ServiceChecker:
         return [node for node in out if now - since[node] < wait_ms]
 
     def swaps(self, node: NodeId, action: TicketedAction) -> str | None:
-        """Check that a master swaps priorities only if it took over from another master."""
+        """Check that a master swaps node priorities in corosync.conf only after a takeover from another master."""
         if not isinstance(action, PrepareConfig) or not isinstance(action.change, SetPriorities):
             return None
         corosync = self.world.totem.nodes.get(node)
@@ -264,7 +264,7 @@ class ServiceChecker:
     # Ability to be master
 
     def _master_is_able(self, rings: "dict[object, list[Daemon]]") -> str | None:
-        """Check that a master hands over to a suitable node if it cannot perform its duties."""
+        """Check that a master with a local problem hands its role over to a node that has no such problem."""
         now = self.world.heap.now
         for ring, daemons in rings.items():
             acting = next((daemon for daemon in daemons if daemon.pump.core.state.role.acting), None)
@@ -281,7 +281,7 @@ class ServiceChecker:
         return None
 
     def _better(self, daemons: "list[Daemon]", acting: "Daemon") -> "list[Daemon]":
-        """Return the daemons that could replace the master; an empty list if the master can perform its duties."""
+        """Return the daemons that could replace the master; an empty list if the master needs no replacement."""
         addressed = self.world.options.cloud is not None
         if not acting.machine.problems(addressed):
             return []
@@ -296,8 +296,8 @@ def _settled(daemon: "Daemon") -> bool:
 def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
     """Return whether `daemon` could replace the master `acting`.
 
-    The daemon must have the same corosync.conf as the master and must not be quarantined. Its node must also be able to run the
-    service, and all nodes must have had enough time to learn this.
+    The daemon must have the same corosync.conf as the master and must not be quarantined. The daemon's node must have been able
+    to run the service for long enough that all nodes know this.
     """
     if daemon is acting:
         return False

@@ -1,5 +1,5 @@
-"""Faults of the service and of the master's duties: slow or hanging service stops, a wrong service status, a daemon that stays
-down while its node runs, and a machine that cannot take the duties of a master."""
+"""Faults that affect the service and the master role: slow or hanging service stops, a wrong service status, a daemon that
+stays down while its node runs, and a machine that cannot become master."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -30,7 +30,7 @@ def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Configure the service as not killable, with the stop time given in `words`.
 
-    The simulated service starts to survive kills only after this setting has reached all nodes.
+    Kills begin to fail only after this setting has reached all nodes.
     """
     machine, stop_ms = world.machines[node], int(words[0].removesuffix("ms"))
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
@@ -52,7 +52,7 @@ def _status_lies(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 def _stays_away(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Terminate the daemon and prevent its restart while the node stays up. With the argument `lets-go`, the cleanup program
-    (cli/let_go) releases the daemon's duties."""
+    (cli/let_go) releases the cloud IP, the locks and the service."""
     machine = world.machines[node]
     machine.barred = True
     world.daemon_ends(node, Departure.PROCDOWN)

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 PROBE_MS = (2000, 100, 5000)
 LET_GO_PID = 80_000
 SAYING_MS = 30
-"""How long the cleanup program stays in the group, in ms."""
+"""How long the cleanup program (cli/let_go) stays in the CPG group, in ms."""
 
 
 def let_go(world: "World", node: NodeId) -> None:
-    """Simulate cli/let_go: release the duties of a daemon that has exited permanently, and report that to the group."""
+    """Simulate cli/let_go after a daemon's final exit: release cloud IP, locks and service, and inform the other nodes."""
     machine = world.machines[node]
     if not machine.powered or not machine.barred or node in world.daemons:
         return
@@ -46,7 +46,7 @@ def serve(world: "World", node: NodeId, serving: Serving) -> None:
 
 
 def probe_later(world: "World", node: NodeId) -> None:
-    """Schedule the daemon's check of whether this node can take on the duties of a master."""
+    """Schedule the daemon's check of whether this node is able to become master."""
     daemon, machine = world.daemons.get(node), world.machines[node]
 
     def look() -> None:

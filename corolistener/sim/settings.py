@@ -1,4 +1,4 @@
-"""Simulates nodes that disagree on settings that should be the same cluster-wide, and checks that the mismatch is reported."""
+"""Simulates nodes whose cluster-wide settings differ, and checks that the daemons report the mismatch."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -28,7 +28,7 @@ def vm_config_of(said: Said) -> dict[str, Any]:
 class SettingsChecker:
     """Checks that each member's status reports exactly those settings in which the member differs from the other members.
 
-    The check allows no delay, because a daemon's settings are fixed at its start and are sent in its first Hello.
+    The status must be correct at once, because a daemon's settings never change and are sent in its first message (Hello).
     """
 
     def __init__(self, world: "World") -> None:

@@ -31,7 +31,7 @@ def shortest(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T
 
 
 def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
-    """Return the plan with the fewest faults that violates the same rule, and the violation.
+    """Reduce the plan to the fewest faults that still violate the same rule. Returns the reduced plan and its violation.
 
     At most `most` runs are played; then the shortest plan so far is returned. Raises ValueError if the plan does not fail.
     """

@@ -52,5 +52,5 @@ class StartChecker:
         if passed + SLACK_MS < grace_ms:
             return f"node {by} fenced node {node} while it was booting, only {passed} ms after the cluster started"
         if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
-            return f"node {by} fenced node {node} too early: its corosync had started"  # 5x grace period if corosync is up
+            return f"node {by} fenced node {node} too early: its corosync had started"  # so 5 times the grace period applies
         return None

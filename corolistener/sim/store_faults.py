@@ -3,8 +3,8 @@
 - `backup`, `clone`: the file is replaced with an older copy or with another node's file. The node detects the replacement by
   the file's identity markers (see effects/ledger_sqlite).
 - `snapshot`: the whole disk is rolled back, including these markers, so only other nodes can detect the rollback. The cluster
-  cannot protect a change that no node remembers. So the fault uses an old version only if all other disks record that this node
-  had a newer one.
+  cannot recover a change that no node has recorded. So the fault occurs only if all other nodes have on disk that this node had
+  a newer version.
 - `another`: the file comes from another cluster. It is intact, has a higher version, and places the VMs on other nodes. Only
   stories use this variant, because in random runs the checkers would have to distinguish the ledgers of the two clusters.
 """
@@ -34,7 +34,7 @@ def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
     how, which = words
     memory, others = world.machines[node].memory, [m.memory for n, m in world.machines.items() if n != node]
     if not accounts.kept(world, [each for each in world.machines if each != node and not _went_back(world, each)]):
-        return None  # the cluster cannot tolerate the loss of another disk
+        return None  # skip the fault: the remaining intact disks would not be a majority
     found = _source(world, node, how, which, others)
     if found is None:
         return None
@@ -61,7 +61,7 @@ def _source(world: "World", node: NodeId, how: str, which: str, others: list[Mem
 
 
 def _snapshots(world: "World", node: NodeId, others: list[Memory]) -> list[Backup]:
-    """Return the node's backups that all other nodes can recognize as outdated, using the data on their disks."""
+    """Return this node's backups that every other node could detect as outdated from the data on its own disk."""
     if any(each.doubt for each in others) or any(machine.went_back is not None for machine in world.machines.values()):
         return []
     known = min((each.heard.get(node, Version()) for each in others), default=Version())

@@ -15,7 +15,8 @@ LOOK_MS = 100
 SPOKEN_MS = (500, 2000, 4000)
 """Possible delays between an operator's confirmation that a node is off and the actual power-off.
 
-After a confirmation, the cluster waits for one lease plus the grace period. All delays are shorter than the shortest such wait.
+After a confirmation, the cluster waits for one lease plus the grace period before it takes over. Every delay is shorter than
+this wait, so the node is off in time.
 """
 
 
@@ -59,7 +60,7 @@ def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo 
         or machine.hung
         or not vm_world.nodes[node].hypervisor.answers
     ):
-        return None  # skip the fault: an early confirmation is safe only if the node can still release its duties by itself
+        return None  # skip the fault: an early confirmation is safe only if the node can still stop its VMs and service
     if node not in world.totem.nodes or not world.totem.quorate(node):
         return None
     world.totem.freeze(node, True)

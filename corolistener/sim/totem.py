@@ -2,7 +2,7 @@
 
 - All members of a ring receive messages in the same order. If a ring splits, its last messages may reach only the sender's
   partition.
-- When a ring forms, the client receives all group leaves, then each join, and finally the totem callback.
+- When a ring forms, the client first receives all leave events, then each join event, and finally the totem callback.
 - Quorum events use a separate file descriptor, so they can arrive before or after the group events.
 - A new ring's sequence number is 4 higher than the highest that its nodes have seen.
 - Messages sent while a ring is broken are delivered in the next ring.
@@ -33,11 +33,11 @@ QUORUM_LAG_MS = (1, 0, 40)
 UNSENT_MOST = 40
 CROSSING = 0.3
 DISTURBED = (1, 0, 9)
-"""Models how an outside node disrupts the formation of a ring. If a member can reach such a node, the ring forms only if a
-random number from this range is 0. Measured with corosync 3.1.7: two nodes had a ring for only 2 of 45 s while a third node
-sent join requests to one of them every 1.2 s."""
+"""A range of random numbers that models how a node outside a ring disrupts the ring's formation. If a member can reach such a
+node, the ring forms only if the drawn number is 0. Measured with corosync 3.1.7: two nodes had a ring for only 2 of 45 s while
+a third node sent join requests to one of them every 1.2 s."""
 SAMPLE = "debian"
-"""The cluster name in the corosync.conf that a distribution installs."""
+"""The cluster name in the sample corosync.conf that Linux distributions install."""
 PACKED = 180
 """Bytes that corosync adds to each message in a packet."""
 
@@ -46,7 +46,7 @@ Tell = Callable[[NodeId, list[Heard]], None]
 
 class Totem:
     """The corosync processes of all nodes, and the network between them. `deaf` holds the pairs of nodes whose link is blocked.
-    The two nodes of a pair never share a ring, and a third node that reaches both makes their rings unstable."""
+    The two nodes of a pair are never in the same ring. If a third node can reach both, their rings are unstable."""
 
     def __init__(self, heap: Heap, chance: Chance, tell: Tell, refused: Callable[[NodeId], None]) -> None:
         self.heap, self.chance, self.tell, self.refused = heap, chance, tell, refused
@@ -56,18 +56,18 @@ class Totem:
         self._restless = 0
         self.sequence: dict[NodeId, int] = {}
         self.narrow: dict[NodeId, int] = {}
-        """For each node, the real maximum packet size of its network paths in bytes. Set only while corosync assumes a larger
-        size."""
+        """For each node, the real maximum packet size of its network paths in bytes. A node has an entry only while corosync
+        assumes a larger size."""
         self.clean: set[NodeId] = set()
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
-        """For each node, how late corosync will report the next disconnect of its client to the group, in ms."""
+        """For each node, the delay in ms with which corosync will tell the group about the next disconnect of the daemon."""
         self.arbiter = Arbiter(self, heap, chance, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
         self.crossing = False
-        """If True, the next reload of differing corosync.conf files causes a race between the announcements of expected
-        votes."""
+        """If True, the nodes' announcements of expected votes race the next time that they reload differing corosync.conf
+        files."""
 
     # Node and network changes
 
@@ -198,7 +198,7 @@ class Totem:
         return any(self.hears(node, other) for node in component for other in outside)
 
     def _break(self, ring: Ring, of: dict[NodeId, frozenset[NodeId]]) -> None:
-        """Choose which messages in flight are still delivered in each partition. All its nodes receive the same messages."""
+        """Choose how many of the messages in flight each partition still receives. The number is the same for all its nodes."""
         limits: dict[frozenset[NodeId], int] = {}
         ring.limit = {}
         for node in ring.nodes:
@@ -263,7 +263,7 @@ class Totem:
         return sides
 
     def _recover(self, ring: Ring, side: list[NodeId]) -> None:
-        """Deliver an old ring's remaining messages. All nodes of `side` receive the same messages, including their own."""
+        """Deliver an old ring's remaining messages to the partition `side`, including all messages that its nodes have sent."""
         assert ring.limit is not None
         upto = max(*(ring.done[node] for node in side), *(ring.limit[node] for node in side))
         for node in side:
@@ -341,7 +341,7 @@ class Totem:
             self._schedule(corosync.ring, other)
 
     def _packet(self, node: NodeId, ring: Ring) -> int:
-        """Return the total size of the messages that a node's daemon has in flight, which corosync packs into one packet.
+        """Return the size of the packet into which corosync packs all messages that a node's daemon has in flight.
 
         Messages of other programs are not counted, because the daemon cannot take their size into account.
         """
@@ -383,12 +383,12 @@ class Totem:
             self._later(node, events, 0)
 
     def _apply(self, node: NodeId, item: Item) -> None:
-        """Deliver one message, join or leave to a node's corosync and its client."""
+        """Deliver one message, join event or leave event to a node's corosync and to its client."""
         if events := self._taken(node, item):
             self._later(node, events, 0)
 
     def _taken(self, node: NodeId, item: Item) -> list[Heard]:
-        """Deliver one message, join or leave to a node's corosync. Returns the events for its client."""
+        """Deliver one message, join event or leave event to a node's corosync. Returns the events for corosync's client."""
         corosync = self.nodes[node]
         corosync.ring.done[node] += 1
         events: list[Heard] = []
@@ -406,7 +406,7 @@ class Totem:
         return events if corosync.joined else []
 
     def _later(self, node: NodeId, events: list[Heard], lag: int) -> None:
-        """Send events to the client after `lag` ms. Events on CPG's descriptor keep their order."""
+        """Send events to the client after `lag` ms. CPG events keep their order."""
         corosync = self.nodes[node]
         corosync.news_due = max(corosync.news_due, self.heap.now + lag)
         if not corosync.news and corosync.news_due == self.heap.now:
@@ -438,7 +438,7 @@ class Totem:
                 self._recounted(node)
 
     def lives(self, ring: Ring) -> bool:
-        """Return whether the ring is intact and all its nodes are still in it."""
+        """Return whether the ring is intact and none of its nodes has left."""
         nodes = self.nodes
         return ring.limit is None and all(node in nodes and nodes[node].ring is ring for node in ring.nodes)
 

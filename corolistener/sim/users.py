@@ -8,7 +8,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import Instance
 
 TOLD_MS = 10_000
-"""For this many ms after a user has restarted a VM by hand, the master may still act on the VM's preceding shutdown."""
+"""The master may still treat a VM as shut down for this many ms after a user has restarted the VM by hand."""
 
 
 @dataclass(slots=True)
@@ -17,16 +17,17 @@ class Users:
 
     - `vms`: all VMs, by name.
     - `wanted`: for each VM, True if it should run.
-    - `shut_down`: the VMs that were shut down by a user or named in a stop request, until the cluster must know that they
-      run again.
+    - `shut_down`: the VMs that were shut down by a user or named in a stop request. A VM is removed once the cluster has had
+      time to notice its restart.
     - `ordered_down`: the VMs in `shut_down` that were named in a stop request.
     - `began`: the node and time of each VM's manual start since its last shutdown.
-    - `doubled`: the VMs of which a user started a second instance, until only one is left.
-    - `let_go`: the VMs that a user has made unmanaged, until the cluster must know that they are managed again.
+    - `doubled`: the VMs of which a user started a second instance. A VM is removed once only one instance is left.
+    - `let_go`: the VMs that a user has made unmanaged. A VM is removed once the cluster has had time to notice that the VM is
+      managed again.
     - `hidden`: the instances (node, VM) that a node's settings have ever excluded from adoption.
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
-    - `redefined`: by name and UUID, the time of the last change of a definition that the cluster must know.
-    - `to_forget`: the VM of each `vm forget`, by request number.
+    - `redefined`: by VM name and UUID, the time of the last definition change that the cluster has had time to record.
+    - `to_forget`: the VM that each `vm forget` request names, by request number.
     - `paused`: the instances that a user has suspended.
     - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
       the request.
@@ -48,13 +49,13 @@ class Users:
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
 
     def runs_again(self, name: VmName) -> None:
-        """Record that the cluster must know that this VM runs, and has only one instance. Earlier actions excuse nothing."""
+        """Forget the VM's earlier shutdowns and duplicates, because the cluster has had time to notice that it runs again."""
         if self.wanted.get(name):
             for excused in (self.shut_down, self.ordered_down, self.doubled):
                 excused.discard(name)
 
     def just_down(self, name: VmName, now: int) -> bool:
-        """Return whether the VM is shut down, or was started again so recently that the master may not know."""
+        """Return whether the VM is shut down, or was restarted so recently that the master may not have noticed the restart."""
         restarted = name in self.began and now <= self.began[name][1] + TOLD_MS
         return name in self.shut_down and (restarted or not self.wanted.get(name))
 

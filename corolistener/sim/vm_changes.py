@@ -1,7 +1,7 @@
-"""Decides from when the cluster must know about a change to a running VM, and checks starts against that (safety.md, rule 15).
+"""Checks that the cluster records changes to running VMs, and applies them when it starts the VMs (safety.md, rule 15).
 
-A change is lost without anyone's fault if its node fails right afterwards. So a change counts only after the cluster has been
-able to record it for KNOWN_MS. Whether the cluster did record the change is never consulted.
+The cluster cannot record a change if the VM's node fails right afterwards. So the checks consider a change only after the
+cluster has had KNOWN_MS to record it. The checks never ask the daemons whether they did record the change.
 """
 
 from collections.abc import Callable
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 KNOWN_MS, LOOK_MS = 4000, 200
 REVISED = "-at-"
-"""Separates a definition's hash from the time of its last change."""
+"""The separator in a simulated VM definition between the hash and the time of the last change."""
 
 
 def once_known(vm_world: "VmWorld", name: VmName, shows: Callable[[Instance], bool], then: Callable[[], None]) -> None:
-    """Call `then` as soon as the VM's only instance has satisfied `shows` for KNOWN_MS in an undisturbed cluster."""
+    """Call `then` once the predicate `shows` has held for the VM's only instance for KNOWN_MS, without cluster faults."""
     heap = vm_world.world.heap
 
     def look(since: int) -> None:
@@ -44,11 +44,11 @@ def once_known(vm_world: "VmWorld", name: VmName, shows: Callable[[Instance], bo
 
 
 def started(vm_world: "VmWorld", name: VmName) -> None:
-    """After a start of a VM, stop excusing its earlier shutdowns and second instances as soon as the cluster must know."""
+    """Handle a VM start: once the cluster has had time to notice it, forget the VM's earlier shutdowns and duplicates."""
 
     def runs(instance: Instance) -> bool:
         row = vm_world.newest().row_of(instance.vm)
-        queued = any(daemon.queue for daemon in vm_world.world.daemons.values())  # a paused daemon may hold a stop request
+        queued = any(daemon.queue for daemon in vm_world.world.daemons.values())  # a paused daemon may have a queued stop
         return row is not None and row.on and not row.frozen and not queued
 
     if name in vm_world.users.shut_down | vm_world.users.doubled:
@@ -56,7 +56,7 @@ def started(vm_world: "VmWorld", name: VmName) -> None:
 
 
 def _visible(vm_world: "VmWorld", node: NodeId, instance: Instance) -> bool:
-    """Return whether the instance is managed, runs where it is placed, and is observed by a daemon."""
+    """Return whether the instance is managed, runs on its assigned node, and is observed by a daemon."""
     hypervisor, ledger = vm_world.nodes[node].hypervisor, vm_world.newest()
     row = ledger.row_of(instance.vm)
     if row is None or row.node != node or ledger.panic is not None:
@@ -65,7 +65,7 @@ def _visible(vm_world: "VmWorld", node: NodeId, instance: Instance) -> bool:
 
 
 def _records(vm_world: "VmWorld", node: NodeId) -> bool:
-    """Return whether the node is in a view that has a master, and whose members can all commit changes of the ledger."""
+    """Return whether the node's view has a master, and all members of the view can commit ledger changes."""
     world, master = vm_world.world, False
     members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
     for member in members:
@@ -80,7 +80,7 @@ def _records(vm_world: "VmWorld", node: NodeId) -> bool:
 
 
 def stale(vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
-    """Return a violation if a VM is started from a definition that is older than a change that the cluster must know."""
+    """Return a violation if a VM is started from an outdated definition, although there was time to record the new one."""
     if not isinstance(action, StartVm):
         return None
     vm = action.vm

@@ -1,7 +1,7 @@
 """Safety rules about VMs and the ledger, checked across nodes against the true state of hypervisors and disks.
 
 Each method checks a rule of safety.md, "The argument". An action that a user takes by hand is not a violation, but the cluster
-must correct its effect within `BY_HAND_MS`.
+must correct the result within `BY_HAND_MS`.
 """
 
 from collections.abc import Iterator
@@ -36,7 +36,7 @@ NEWS_MS = 1000
 """The maximum time in ms from a hypervisor event to the daemon's reaction."""
 SLACK_MS = 100
 FEW, SELDOM = 12, 16
-"""In clusters with more than FEW nodes, the ledger is large, so it is fully compared only once every SELDOM versions."""
+"""In clusters with more than FEW nodes, the checker fully compares the ledgers only every SELDOM versions, to save time."""
 
 
 class VmChecker:
@@ -51,12 +51,11 @@ class VmChecker:
         self.parents: dict[Version, Version] = {}
         self.versions: dict[NodeId, tuple[object, Version]] = {}
         self.suspect: dict[Version, tuple[Append, str]] = {}
-        """Invalid proposals of ledger changes, each with its violation. The key is the version that the proposal would
-        create."""
+        """Invalid ledger changes that a master has proposed, each with its violation, by the version that they would create."""
         self.top = Version()
         self.sure: dict[NodeId, int] = {}
-        """For each node, the time since which its ledger has been open in a term that a majority has on disk. Without such a
-        ledger, a node cannot detect that a VM was started by hand."""
+        """For each node, the time since which its ledger has been open and the ledger's term has been stored by a majority.
+        Before that time, the node cannot detect that a VM was started by hand."""
         self.vague: dict[tuple[VmName, NodeId], int] = {}
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
@@ -107,7 +106,7 @@ class VmChecker:
                     self.found(f"{name}, {how} on node {each.node}, still runs there beside its other instance")
 
     def _misplaced(self, each: Interval) -> bool:
-        """Return whether `each` is a duplicate instance that a user started on a node on which the VM is not placed."""
+        """Return whether a user started this instance as a duplicate, on a node other than the VM's assigned node."""
         if not each.by_hand or each.vm not in self.vm_world.users.doubled:
             return False
         instance = identity_checkers.instance_of(self.vm_world, each.node, each.vm)
@@ -118,8 +117,8 @@ class VmChecker:
         """Return the time since which the cluster has been able to detect that this instance is a duplicate.
 
         If the ledger places the VM elsewhere, only the daemon on this instance's node must be working. Otherwise the daemons on
-        the nodes of all instances must be working. During a panic no VM is adopted, so duplicates of a VM without a ledger row
-        cannot be detected.
+        the nodes of all instances must be working. During a panic no VM is added to the ledger, so duplicates of a VM without a
+        ledger row cannot be detected.
         """
         daemon = self.world.daemons.get(each.node)
         ledger = daemon.pump.core.state.replica.ledger if daemon is not None else Ledger()
@@ -153,7 +152,7 @@ class VmChecker:
         return (instant - self.world.offset[node]) * 1_000_000 // (1_000_000 + self.world.drift[node])
 
     def _only_under_a_lease(self) -> None:
-        """Check that a VM runs for at most grace_ms after its node's lease has expired. If the VM cannot be suspended, the
+        """Check that a VM stops running within grace_ms after its node's lease has expired. If the VM cannot be suspended, the
         watchdog must reset the node."""
         now = self.world.heap.now
         for node, daemon in self.world.daemons.items():
@@ -174,7 +173,7 @@ class VmChecker:
                 self._stops_in_time(each)
 
     def _stops_in_time(self, each: Interval) -> None:
-        """Check the deadlines of the watchdog and of the daemon for a managed VM that runs without a lease."""
+        """Check that the daemon or the watchdog stops a managed VM in time if the VM's node has no lease."""
         node, now, timing = each.node, self.world.heap.now, self.world.options.timing
         watchdog = self.vm_world.nodes[node].watchdog
         managed_since = self.unmanaged_at.get((node, each.vm), 0)
@@ -188,7 +187,7 @@ class VmChecker:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 
     def unheard_of(self, each: Interval) -> bool:
-        """Return whether this VM may run without a lease, because no node would start it elsewhere (safety.md, rule 13).
+        """Return whether this VM may run without a lease. It may if no other node would start the VM (safety.md, rule 13).
 
         All of the following must hold:
         - The instance has no generation label.
@@ -249,7 +248,7 @@ class VmChecker:
         )
 
     def created(self, node: NodeId, action: StartVm) -> None:
-        """Check that the daemon creates each instance in the suspended state, because the lease must be checked again before
+        """Check that the daemon creates each instance in the suspended state. This lets the daemon check its lease again before
         the VM runs. Instances that were started by hand have no generation label and are ignored."""
         name, instance = action.vm.name, self.vm_world.nodes[node].hypervisor.instances.get(action.vm.name)
         runs = self.vm_world.executions.now.get(image_of(action.vm), {}).get(node)
@@ -258,8 +257,8 @@ class VmChecker:
             self.found(f"{name} was created running on node {node}")
 
     def _former_holders_stopped(self, node: NodeId, name: VmName, what: str) -> None:
-        """Before a VM starts, check that no other node runs the VM or is about to resume it. The cluster must ensure this by
-        obtaining a proof for every node that held the VM before."""
+        """Before a VM starts, check that no other node runs the VM or is about to resume it. The cluster must ensure this with
+        a proof, for every node that had the VM before, that the VM has stopped there."""
         row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
         for other, each in self.vm_world.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
             if other != node and not each.rogue and not self._misplaced(each):
@@ -300,7 +299,7 @@ class VmChecker:
             case Term():
                 self._opens(message)
             case OpenLedger():
-                self.top = Version()  # an operator forces the ledger open, so committed versions may be lost
+                self.top = Version()  # committed versions may be lost when an operator forces the ledger open
             case _:
                 pass
 
@@ -308,8 +307,8 @@ class VmChecker:
         """Check a ledger change that a master proposes: a VM that should run must not be dropped, and a VM must be placed only
         on a node that can run it.
 
-        The check uses the current state, but a violation is reported only if the change takes effect. The reason is that a
-        daemon that resumes at the end of its lease may propose changes for a ring that no longer exists. Such proposals are
+        The check uses the current state, but a violation is reported only if the change takes effect. A daemon that resumes
+        from a pause just before its lease ends may propose changes for a ring that no longer exists. Such proposals are
         harmless, because all nodes reject them.
         """
         if not isinstance(message, Append):
@@ -342,7 +341,8 @@ class VmChecker:
             self._fits(s, row, node, after)
 
     def _may_leave(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
-        """Check that a VM is not taken from a node that runs it, or by a proof about a node that still has a lease."""
+        """Check that a VM is not reassigned while it runs on its old node, or while that node is declared off but still has a
+        valid lease."""
         name, lag_ms = row.vm.name, self.vm_world.nodes[node].hypervisor.lag_ms
         runs = self.vm_world.executions.now.get(image_of(before.vm), {}).get(node)
         proof = accounts.proof(after, node)
@@ -412,8 +412,8 @@ class VmChecker:
     def _disks(self, version: Version) -> list[NodeId]:
         """Return the nodes whose disks have this ledger version or a descendant of it.
 
-        A disk that lost the version in a rollback is included. The cluster does not trust such a disk, so every majority of
-        trusted disks still contains the version.
+        The result includes disks that lost the version in a rollback. This is safe because the cluster does not trust such a
+        disk, so every majority of trusted disks still contains the version.
         """
         kept = {node: machine.memory for node, machine in self.world.machines.items()}
         return [
@@ -421,13 +421,13 @@ class VmChecker:
         ]
 
     def _kept(self, version: Version, node: NodeId) -> bool:
-        """Return whether the ledger version is stored on nodes with a majority of all votes. The majority may be based on the
-        nodelist of `node`."""
+        """Return whether the ledger version is stored on nodes with a majority of all votes. The votes may be counted according
+        to the corosync.conf of `node`."""
         return accounts.durable(self.world, self._disks(version), node)
 
     def _on_disks(self, s: State, name: VmName) -> bool:
-        """Return whether the VM's row in this node's ledger is durable: a majority of nodes has stored it, or had done so
-        before the nodelist grew."""
+        """Return whether the VM's row in this node's ledger is stored on a majority of the nodes. A majority from before the
+        nodelist grew is sufficient."""
         version = _version_of(s, name)
         return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
 

@@ -1,4 +1,4 @@
-"""Conditions about VMs that can trigger a fault. Each function returns the node for which its condition holds, or None."""
+"""Conditions about VMs that can trigger a fault. Each function returns a node that meets the condition, or None."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -80,7 +80,7 @@ def _migrating(side: str) -> Predicate:
 
 
 def _half_gone(world: "World") -> NodeId | None:
-    """Return the node that is sending the memory of a VM."""
+    """Return a node that is sending a VM's memory in a migration."""
     if world.vm_world is not None:
         for node, at in world.vm_world.nodes.items():
             if any(job.arrives for jobs in at.hypervisor.jobs.values() for job in jobs):

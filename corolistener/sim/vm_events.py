@@ -32,8 +32,8 @@ class EventSource:
         self.able_at = 0  # time of the last connect or recovery from a fault
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
-        """The VMs that stopped while a newly connected daemon was waiting for its first list of instances. Their events are
-        delivered after that list. The value is True if the user stopped the VM."""
+        """The VMs that stopped while a newly connected daemon was waiting for its first list of instances. The events about
+        these VMs are delivered after the list. The value is True if the user stopped the VM."""
 
     def connect(self, listener: Tell) -> None:
         """Connect a daemon: after a short delay it receives the full list of instances, and then an event for every change."""
@@ -100,18 +100,18 @@ class EventSource:
             self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
 
     def _stopped(self, name: VmName) -> None:
-        """Report that the daemon destroyed an instance. If the VM is already being started again, the event may wrongly
-        name the user as the cause."""
+        """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
+        report that the user stopped the VM."""
 
         def said() -> Event:
             anew = any(isinstance(job.action, StartVm) and job.begun for job in self.jobs.get(name, ()))
             return InstanceChanged(name, None, by_user=anew and self.chance.happens(0.5))
 
-        self.turns[name] = self.turns.get(name, 0) + 1  # events about the destroyed instance are stale
+        self.turns[name] = self.turns.get(name, 0) + 1  # invalidates pending events about the destroyed instance
         self._tell(said)
 
     def observed(self, instance: Instance) -> ObservedInstance:
-        """Return the instance as the daemon sees it: unmanaged if this node's settings exclude the VM from adoption."""
+        """Return the instance as the daemon sees it. The instance appears unmanaged if this node's settings exclude the VM."""
         return instance.observed(instance.vm.name in self.hidden)
 
     def define(self, name: VmName, uuid: str) -> None:

@@ -1,4 +1,4 @@
-"""Further faults of hypervisors and users. A third of the random runs with VMs contain a few of them."""
+"""Further faults of hypervisors and users. A third of the random runs with VMs contain a few of these faults."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -23,7 +23,7 @@ LATE_MS = 600
 
 
 def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
-    """Change the definition of a running VM, as a snapshot or a new device does. libvirt refuses that during a migration."""
+    """Change a running VM's definition, as a snapshot or a new device does. Does nothing while the VM is migrating."""
     vm_world, name, now = world.vm_world, named(world, node, words[0]), world.heap.now
     if vm_world is None or name not in vm_world.users.vms:
         return
@@ -61,7 +61,7 @@ def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
         vm_world.shut_down(name)
         world.heap.after(int(words[1]), partial(_forgets, world, node, (name,)))
     elif node in world.daemons:
-        vm_world.users.to_forget[world.requests + 1] = name  # record it first: the master may act at once
+        vm_world.users.to_forget[world.requests + 1] = name  # record before sending: the master may act at once
         vm_world.request(node, ForgetRequest(name))
 
 
@@ -96,7 +96,7 @@ EXTRA_FAULTS: dict[str, Fault] = {
 
 
 def extra_faults(seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> list[Drawn]:
-    """Generate faults from EXTRA_FAULTS, up to `weight` of each kind.
+    """Generate faults from EXTRA_FAULTS, at most `Fault.weight` faults of each kind.
 
     Each kind has its own random generator, so that a new kind does not change the other values generated from the seed.
     """

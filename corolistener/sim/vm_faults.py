@@ -1,7 +1,7 @@
 """Faults related to VMs: failures of hypervisors, fence agents and the ledger's disk, and actions of users and operators.
 
-In a simulation without VMs, these faults do nothing. The VMs of random runs are named v1, v2 and so on, up to `VMS_MOST`. The
-argument `its` selects a VM of the affected node, preferably a VM that is migrating from or to that node.
+In a simulation without VMs, these faults do nothing. The VMs of random runs are named v1, v2 and so on, up to `VMS_MOST`. As a
+fault's argument, the keyword `its` selects a VM of the affected node, preferably a VM that is migrating from or to that node.
 """
 
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ ITS = "its"
 
 
 def _named(world: "World", node: NodeId, word: str) -> VmName:
-    """Resolve the fault argument `word` to a VM name. `its` selects a VM of this node, or an unused name if there is none."""
+    """Return the VM name for the argument `word`. The keyword `its` gives a VM of this node, or else an unused name."""
     if word != ITS or world.vm_world is None:
         return VmName(word)
     rows = sorted(world.vm_world.newest().on(node), key=lambda row: not row.to)
@@ -240,4 +240,4 @@ VM_FAULTS: dict[str, Fault] = {
 """Maps the fault names in stories and random runs to their definitions."""
 
 TRUSTING = frozenset({"daemon-killed", "daemon-crashes", "daemon-paused", "machine-paused", "vm-hangs", "hypervisor-stopped"})
-"""Faults that are excluded if the cluster relies on lost nodes to suspend their own VMs (the proof `suspend`)."""
+"""Faults that must not occur if the cluster trusts lost nodes to suspend their own VMs (the proof kind `suspend`)."""

@@ -38,7 +38,7 @@ def unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State]) 
 
 
 def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State, reference: State) -> str | None:
-    """Return why a node's ledger, instances or watchdog have not settled. The ledger must equal that of `reference`."""
+    """Return why a node's ledger, instances or watchdog have not settled. All ledgers must equal that of `reference`."""
     first = reference.replica
     if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
         return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
@@ -53,7 +53,7 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
 
 
 def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger) -> str | None:
-    """Return a description of a VM that should be in the ledger and is not, or None."""
+    """Return a description of a VM that is wrongly missing from the ledger, or None."""
     managed = {image_of(row.vm) for row in ledger.placements.values()}
     for image in sorted(vm_world.executions.now.keys() - managed):
         runs = vm_world.executions.now[image]
@@ -80,7 +80,7 @@ def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bo
 def _interrupted(world: "World", vm_world: "VmWorld", node: NodeId, name: VmName) -> bool:
     """Return whether the only instance of a VM was started by its user on this node and then suspended by the daemon.
 
-    Returns False if the daemon exited before it could record the reason for the suspend on the instance. In that case the next
+    Returns False if the daemon exited before it could label the instance with the reason for the suspend. In that case the next
     daemon reports that the reason is unknown.
     """
     instance, began, checker = (
@@ -99,8 +99,8 @@ def _interrupted(world: "World", vm_world: "VmWorld", node: NodeId, name: VmName
 
 
 def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
-    """Return whether the node has a different VM with this name that was paused by something other than a daemon. The cluster
-    must not touch such a VM (safety.md, rule 9)."""
+    """Return whether the node has a paused VM with the same name but another UUID, and no daemon has paused that VM. The
+    cluster must not touch such a VM (safety.md, rule 9)."""
     assert world.vm_world is not None
     assert world.checker.vms is not None
     instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
@@ -134,7 +134,7 @@ def _running(vm_world: "VmWorld", row: Placed) -> list[NodeId]:
 def _frozen_unsettled(
     world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed
 ) -> str | None:
-    """Check that a frozen VM runs at most once, and that the reason to freeze it still exists."""
+    """Check a frozen VM (excluded from cluster decisions): it must run at most once, and the reason must still apply."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
@@ -143,20 +143,20 @@ def _frozen_unsettled(
 
 
 def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
-    """Check that a VM that is recorded as shut down does not run, and that its user has not started it."""
+    """Check that a VM that the ledger lists as shut down is not running, and has not been started by its user since."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if vm_world.users.wanted.get(name) and row.node in states and _interrupted(world, vm_world, row.node, name):
         return f"{name} is shut down, and its user started it on node {row.node}"
     image, users = image_of(row.vm), vm_world.users
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
-        if node == row.node or node in instances:  # on other nodes, a manual start may be undone (docs/sabotage.md)
+        if node == row.node or node in instances:  # the cluster may undo a manual start elsewhere (docs/sabotage.md)
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 
 
 def _lost_unsettled(vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
-    """Check that a VM stays placed on a lost node only if no member can take it."""
+    """Check that a VM stays placed on a lost node only if no member is able to run the VM."""
     proven = all(accounts.proof(ledger, node) for node in row.holders if node not in states)  # `undone` finds missing proofs
     if vm_world.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(vm_world, states, ledger, row)):
         return f"{row.vm.name} is placed on node {row.node}, which is not here, and fits on node {taker}"
@@ -164,7 +164,7 @@ def _lost_unsettled(vm_world: "VmWorld", states: dict[NodeId, State], ledger: Le
 
 
 def _placed_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
-    """Check that a VM that is placed on a member runs there with the right label, and has no other instance."""
+    """Check that a VM runs on its assigned member with the correct generation label, and has no other instance."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
     if stale:
@@ -211,7 +211,8 @@ def unmentioned(world: "World", vm_world: "VmWorld") -> str | None:
 def undone(vm_world: "VmWorld", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
     """Return which recovery step is missing for the `absent` nodes, which are permanently off; None if recovery is complete.
 
-    The step is either a proof that such a node runs nothing, or the start of one of its VMs that fits on another node.
+    The cluster must prove that each such node runs nothing. It must also restart each of the node's VMs that fits on another
+    node.
     """
     ledger = next(iter(states.values())).replica.ledger
     unproven = [node for node in absent if accounts.proof(ledger, node) is None and any(each.on for each in ledger.on(node))]

@@ -64,7 +64,7 @@ NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 STORAGE = "shared"
 LEFT_OFF_MS = 15_000
-"""The minimum time before an operator switches a machine on again. It is long enough for a running fence agent to finish."""
+"""The minimum time before an operator switches a machine on again. A running fence agent can finish in this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class VmOptions:
     - `agents`: True if every node can fence every other node.
     - `boots_after_ms`: the delay until a reset or fenced machine is powered on again, or None if it stays off.
     - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
-    - `weak`: why the watchdogs can be paused together with their nodes, or '' if they cannot.
+    - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
     - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
     """
 
@@ -91,7 +91,7 @@ class VmOptions:
     on_shutdown: OnShutdown = OnShutdown.MIGRATE
     disallowed: EvictionPolicy = EvictionPolicy.KILL
     locks: bool = False
-    """True if disk images are locked, so that a VM cannot be started while another machine has an instance of that VM."""
+    """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
     weak: str = ""
     weak_watchdogs: bool = False
 
@@ -124,7 +124,7 @@ class VmWorld:
         self.to_fence: set[NodeId] = set()
         """Nodes for which an operator requested a fence."""
         self.lacks: dict[NodeId, frozenset[str]] = {}
-        """For each node, the resources that VM definitions need and that the node lacks."""
+        """For each node, the missing resources that VM definitions may require, such as a network bridge."""
         self.blind: set[NodeId] = set()
         """Nodes that have no hypervisor configured."""
         self.other_settings: dict[NodeId, Said] = {}
@@ -289,7 +289,7 @@ class VmWorld:
         self.world.changed()
 
     def _seen_down(self, name: VmName, node: NodeId) -> None:
-        """Record a shutdown that the node's daemon must have noticed."""
+        """Record a user's shutdown of a VM for the checkers, if the node's daemon was connected and so must have noticed it."""
         row, heard = self.newest().placements.get(name), self.nodes[node].hypervisor.listener is not None
         self.users.downs.pop(name, None)
         if row is not None and row.node == node and heard and node in self.world.daemons:
@@ -302,8 +302,8 @@ class VmWorld:
             self.world.configure(node, vms=replace(daemon.config.vms, capacity=capacity))
 
     def suspend(self, name: VmName) -> None:
-        """Simulate a user who suspends a running VM. The checkers expect the node's daemon to detect the suspend if the daemon
-        is allowed to run VMs both now and NOTICED_MS later."""
+        """Simulate a user who suspends a running VM. If the node's daemon is allowed to run VMs both now and NOTICED_MS later,
+        the checkers expect the daemon to detect the suspend."""
         for node, at in sorted(self.nodes.items()):
             sure = self._watches(node)
             instance, daemon = at.hypervisor.suspend_by_hand(name), self.world.daemons.get(node)
@@ -333,7 +333,7 @@ class VmWorld:
         self.nodes[node].hypervisor.start(daemon.take if daemon is not None else None)
 
     def confirm(self, at: NodeId, node: NodeId, by: str = "operator") -> int:
-        """Send an operator's confirmation that `node` runs nothing to the daemon on `at`. Returns the request's number."""
+        """Tell the daemon on the node `at` that an operator confirms that `node` is off. Returns the request's number."""
         self.world.requests += 1
         self._event(at, ConfirmAsked(self.world.requests, node, by))
         return self.world.requests
@@ -343,7 +343,7 @@ class VmWorld:
         return not self.world.machines[node].powered
 
     def alarm(self, at: NodeId, calm: bool, reason: str = "") -> int:
-        """Send an operator request to start a panic, or to end it if `calm` is True. Returns the request's number."""
+        """Send an operator request to start a panic, or to end the panic if `calm` is True. Returns the request's number."""
         self.world.requests += 1
         self._event(at, AlarmAsked(self.world.requests, calm, reason, "2026-01-01 00:00:00"))
         return self.world.requests
@@ -396,8 +396,8 @@ class VmWorld:
             self.start_hypervisor(node)
 
     def keep_up(self, absent: Sequence[NodeId] = ()) -> None:
-        """Simulate operators while the cluster settles. They switch on machines without power, confirm that absent machines are
-        off, and end panics, pauses and maintenance."""
+        """Simulate operators while the cluster settles. The operators power machines on, confirm that absent machines are off,
+        resume paused VMs, and end panics and maintenance."""
         for node in self.nodes:
             if node in absent:
                 self._see_off(node)

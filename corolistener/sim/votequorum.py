@@ -4,7 +4,7 @@ The simulation follows the real votequorum (votequorum(5), exec/votequorum.c):
 - The highest value of expected votes among the members applies.
 - A ring change never lowers the quorum; only an announcement of new expected votes does.
 - With last_man_standing, the expected votes drop to the votes present after last_man_standing_window.
-- With auto_tie_breaker, exactly half of the votes is a quorum if the ring contains the lowest node id.
+- With auto_tie_breaker, half of the votes is enough for a quorum if the ring contains the lowest node id.
 - With allow_downscale, the expected votes drop after a node has left cleanly.
 - With two_node, one vote is a quorum.
 - With wait_for_all, there is no quorum until all nodes have been present once.
@@ -201,7 +201,7 @@ def needed(ring: Members, node: NodeId) -> int:
 
 
 def counted(ring: Members, node: NodeId) -> VotesCounted:
-    """Return the numbers that votequorum reports to its clients."""
+    """Return the vote counts that votequorum reports to its clients."""
     here = ring[node]
     votes = dict(here.file.votes) | {other: each.own for other, each in ring.items()}
     two_node, offered = here.file.two_node, here.file.device

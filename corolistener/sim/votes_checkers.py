@@ -1,4 +1,4 @@
-"""Safety rules for cases in which corosync reports a quorum to several partitions, or to a partition without a majority.
+"""Checks that the cluster stays safe if corosync reports a quorum to several partitions, or to one without a majority.
 
 The votes are taken from the corosync.conf files on the disks. The checkers compute majorities independently of the core.
 """
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 SLACK_MS = 50
 RECOUNTED_MS = 6000
-"""The time limit for a running daemon to restore quorum, if quorum was lost only because votequorum miscounted."""
+"""The time within which a running daemon must restore a quorum that was lost only because votequorum miscounted."""
 
 
 class ClaimChecker:
@@ -73,7 +73,7 @@ class ClaimChecker:
         """Check that a node's lease is not renewed without a majority of all votes, even if corosync reports a quorum.
 
         Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
-        count as proof that the peer has stopped, so each node waits for the other.
+        count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
         """
         now, every = self.world.heap.now, accounts.voters(self.world)
         for node, daemon in self.world.daemons.items():
@@ -89,7 +89,7 @@ class ClaimChecker:
         return None
 
     def _two_masters(self, able: dict[NodeId, State]) -> str | None:
-        """Check that two masters overlap only briefly. The limit is the longer of their two leases plus grace_ms."""
+        """Check that two nodes act as master at the same time only briefly. The limit is grace_ms plus the longer lease."""
         now, timing = self.world.heap.now, self.world.options.timing
         acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
         pairs = set(combinations(acting, 2))

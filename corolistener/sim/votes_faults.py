@@ -25,7 +25,8 @@ POLL_MS = 250
 def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corolistener votes` on this node, with the same checks as daemon/votes. Retry until the checks pass.
 
-    `n2 +1` gives node 2 one more vote, and `n2 -1` removes one. At the limits 0 and VOTES_MOST, the sign is reversed.
+    `n2 +1` gives node 2 one more vote, and `n2 -1` removes one vote. If the result would be below 0 or above VOTES_MOST, the
+    opposite change is made.
     """
     other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
 
@@ -37,7 +38,7 @@ def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
-    """Make the daemon of `asked` push a file that changes one vote of `node`. Returns False if that is not possible now."""
+    """Ask the daemon on the node `asked` to change the votes of `node` by `step`. Returns False if that is impossible now."""
     daemon = world.daemons.get(asked)
     if daemon is None or not daemon.responsive:
         return False
@@ -102,8 +103,8 @@ def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Restart corosync with the distribution's sample corosync.conf. That file has a different cluster name and lists only this
     node, so the node is quorate on its own.
 
-    With the argument `edited`, an administrator has given the sample the cluster's name and a version of its own. Only the
-    address and that version show that it is not the cluster's file.
+    With the argument `edited`, the sample has the real cluster's name and a different config_version. Only the address and the
+    version then distinguish the sample from the cluster's file.
     """
     world.stop_corosync(node)
     world.totem.strangers.add(node)
@@ -145,4 +146,4 @@ VOTES_FAULTS: dict[str, Fault] = {
     "announcements-cross": Fault(_crossing),
     "votes-changed": Fault(_changed, 0, (), _step),  # weight 0: seeds_votes draws this fault separately
 }
-"""Maps the fault names in stories and random runs to their definitions. seeds_votes picks them with its own generator."""
+"""Maps the fault names in stories and random runs to their definitions. Only sim/seeds_votes picks these faults."""

@@ -24,7 +24,7 @@ class Watchdog:
         return self.fed_at is not None
 
     def open(self) -> int:
-        """Arm the watchdog, unless a previous daemon left it armed. Returns the device's timeout in ms."""
+        """Arm the watchdog, unless it is still armed from a previous daemon. Returns the device's timeout in ms."""
         if self.timeout_ms and not self.armed:
             self.armed_at = self.heap.now
             self._feed()
@@ -35,7 +35,7 @@ class Watchdog:
             self._feed()
 
     def disarm(self) -> None:
-        """Disarm the watchdog until it is opened again. A loss of power does this, too."""
+        """Disarm the watchdog until it is opened again. A power loss also disarms it."""
         self.fed_at = self.held = None
 
     def hold(self) -> None:

@@ -62,7 +62,7 @@ ALWAYS_LOOKED_AT = 12
 PULSE_MS = 10
 """The minimum interval between checker runs after events that change no state, such as a plain heartbeat."""
 JOURNAL_MOST = 20_000
-"""The number of steps in a journal segment. It is high because each segment begins with an expensive copy of the state."""
+"""The number of steps in a journal segment. The value is high, because starting a segment requires a costly state copy."""
 
 Predicate = Callable[["World"], NodeId | None]
 """A condition on the simulated cluster. Returns the node for which the condition holds, or None."""
@@ -116,7 +116,7 @@ class Daemon:
         self.crash_after: int | None = None
         self.crashed = False
         self.asked = self.poisoned = False
-        """`asked` is True once the daemon was asked to leave. `poisoned` is True once a fault has made its core fail."""
+        """`asked` is True once the daemon was asked to leave. `poisoned` is True once a fault has crashed the daemon's core."""
 
     @property
     def responsive(self) -> bool:
@@ -125,7 +125,7 @@ class Daemon:
     # Input to the event pump
 
     def take(self, *events: Heard) -> None:
-        """Post events to this daemon. It handles them at once unless it is paused."""
+        """Post events to this daemon. The daemon handles the events at once, unless it is paused."""
         self.do(partial(self._post, events))
 
     def _post(self, events: tuple[Heard, ...]) -> None:
@@ -236,7 +236,7 @@ class Daemon:
             if not self.alive and not (survives and world.chance.happens(0.5)):
                 return
             if not self.alive and lane_kind(action) == "store" and machine.id in world.daemons:
-                return  # an unfinished write of a killed process was rolled back when the next process opened the file
+                return  # the next daemon has opened the file, which rolled back the killed daemon's unfinished write
             outcome = carry_out() if not self._lives_on(action) else Outcome(Result.FAILED, "it runs elsewhere")
             if not (isinstance(action, ReloadConfig) and "reload-answer" in machine.hung):
                 self.do(lambda: finish(outcome))
@@ -250,13 +250,13 @@ class Daemon:
         if fault_of(action) not in machine.hung:
             takes_ms = world.chance.vary(*LATENCY_MS.get(type(action), CONFIG_MS))
             when = world.heap.now + (machine.stop_ms or takes_ms if isinstance(action, StopService) else takes_ms)
-            if isinstance(action, StartService | StopService):  # systemd runs one job at a time for all its callers
+            if isinstance(action, StartService | StopService):  # systemd runs one job at a time, regardless of the caller
                 when = machine.jobs_until = max(when, machine.jobs_until + 1)
             world.heap.at(when, end)
         return cancel
 
     def _lives_on(self, action: TicketedAction) -> bool:
-        """Return whether the service survives this kill, which requires that the other nodes wait for its full stop time."""
+        """Return whether the service survives this kill. It can survive only if the other nodes wait until it has stopped."""
         return isinstance(action, KillService) and 0 < self.machine.unkillable_ms < self.pump.core.state.role.serves_ms
 
 
@@ -264,7 +264,7 @@ class World:
     """A simulated cluster and the operations on it. `told` records all log entries, answers and actions: (time, node, item)."""
 
     checker: "Checker"
-    """Set by `cluster.plug_in` before the simulation starts, as is `vm_world` in a cluster with VMs."""
+    """The checker of this run. `cluster.plug_in` sets it before the simulation starts, and also sets `vm_world` if needed."""
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
@@ -280,14 +280,14 @@ class World:
         self.looked, self.requests = -PULSE_MS, 0
         self.moments: list[Moment] = []
         self.sent: dict[type[Message], tuple[int, NodeId]] = {}
-        """The send time and sender of the newest message of each type. Delivery always takes at least 1 ms."""
+        """For each message type, the send time and the sender of the newest message. Delivery always takes at least 1 ms."""
         self.struck: list[tuple[int, str]] = []
         """The faults that happened: (time, description)."""
         self.witness: Callable[[NodeId, Action], None] | None = None
-        """Called with every action that a core returns, before the action begins (sim/decisions)."""
+        """A callback that receives every action of every core before the action begins. Used by sim/decisions."""
         self.serving: dict[NodeId, Serving] = {}  # only nodes whose settings differ from the common ones
         self.edited = False
-        """True after a manual edit of corosync.conf. corosync may run with the old file until the next change reloads it."""
+        """True after a manual edit of corosync.conf. corosync may keep using the old content until the next reload."""
         self._incarnations = 0
 
     def clock(self, node: NodeId) -> Instant:
@@ -323,7 +323,7 @@ class World:
                 self.heap.after(0, partial(moment.call, node))
 
     def wait(self, predicate: Predicate, call: Callable[[NodeId], None]) -> None:
-        """Call `call` once, when `predicate` first returns a node. Other events of the same ms may be handled first."""
+        """Run the callback `call` once, when `predicate` first returns a node. Other events of that ms may be handled first."""
         self.moments.append(Moment(predicate, call))
 
     # Machines
@@ -392,7 +392,7 @@ class World:
         self._disconnected(node)
 
     def kill(self, node: NodeId, other: NodeId) -> None:
-        """Kill corosync on another member of the ring. Its systemd unit starts it again some seconds later."""
+        """Kill corosync on another member of the ring. systemd restarts that corosync some seconds later."""
         if node in self.totem.nodes and other in self.totem.nodes[node].ring.nodes and other in self.totem.nodes:
             self.tell(other, f"corosync exits: node {node} has ended it")
             self.stop_corosync(other, clean=False)
@@ -449,7 +449,7 @@ class World:
         self.connect_later(node)
 
     def daemon_ends(self, node: NodeId, reason: Departure | None, only: Daemon | None = None) -> None:
-        """Terminate the daemon process. `reason` is None if its corosync exits at the same time."""
+        """Terminate the daemon process. `reason` is reported to the group; pass None if corosync exits too."""
         daemon = self.daemons.get(node)
         if daemon is None or (only is not None and daemon is not only):
             return

@@ -1,7 +1,7 @@
 """Formats the table of `corolistener -l`.
 
-The daemon sends the table as formatted text, because importing a JSON parser would take the client longer than the request
-itself.
+The daemon sends the table as formatted text, because the client would need more time to import a JSON parser than to make the
+request.
 """
 
 TYPE_CHECKING = False  # `corolistener -l` may import this module, and typing is slow to import

@@ -23,7 +23,7 @@ class Messages(msgspec.Struct, array_like=True, tag=1):
 class Reached(msgspec.Struct, array_like=True, frozen=True, tag=2):
     """Announces that the sender has reached a barrier.
 
-    The sender waits until at least `count` nodes have reached the barrier. These must include all of `nodes`. `ticket`
+    The sender waits until at least `count` nodes have reached the barrier. All nodes in `nodes` must be among them. `ticket`
     identifies the barrier request on the sender.
     """
 

@@ -1,6 +1,6 @@
 """The protocol by which a node fetches corosync.conf from another node before corosync runs, and its security properties.
 
-One TCP connection carries one question. S is the server (a daemon), and C is the client:
+One TCP connection carries one request, called Question. S is the server (a daemon), and C is the client:
 
     S -> C   Greeting  server nonce
     C -> S   Question  client nonce, cluster, token id, mac, settings?, newcomer?, events?, leaver?, rotation?
@@ -25,8 +25,9 @@ Every field is preceded by its length. The protocol has these properties:
 - The server's settings file is sent only on request. It may contain passwords of fence agents, so it is encrypted in the same
   way. It has a separate key and a separate mac.
 - Events from the server's event store are protected in the same way. Their mac also covers the client's event filter.
-- A joining machine sends its description (Newcomer), so that the server can check and add it. The question mac covers this.
-- A node that has left permanently asks to be removed from the nodelist (leaver). The question mac covers this too.
+- A joining machine sends its description (Newcomer), so that the server can check and add the machine. The question mac covers
+  the description.
+- A node that has left permanently asks to be removed from the nodelist (leaver). The question mac covers the node's id.
 - A key rotation step carries the new keys. They are encrypted in the same way, with the current key, and covered by the mac.
 - A Refusal is not authenticated. It is only shown to the user as an explanation, and no decision depends on it.
 
@@ -50,8 +51,8 @@ from corolistener.errors import PeerError, RequestRefused
 PORT = 5406
 """The default TCP port for `config pull`.
 
-The number is next to corosync's 5405 but cannot conflict, because corosync uses UDP (and qnetd uses TCP 5403). The port is
-below the kernel's ephemeral range, and is not used by pcsd, pacemaker_remote, booth, dlm, libvirt or PostgreSQL.
+The port is next to corosync's port 5405. There is no conflict, because corosync uses UDP and qnetd uses TCP port 5403. The port
+is below the kernel's ephemeral range, and is not used by pcsd, pacemaker_remote, booth, dlm, libvirt or PostgreSQL.
 """
 
 LENGTH_BYTES = 4
@@ -60,7 +61,7 @@ MAC_BYTES = 32
 TOKENS_MOST = 16
 """Maximum number of join tokens that are valid at a time."""
 TEXT_MOST = 512 * 1024
-"""Maximum size of a corosync.conf in bytes. A file for 128 nodes with eight links each is a tenth of this size."""
+"""Maximum size of a corosync.conf in bytes. A file for 128 nodes with eight links each needs only a tenth of this limit."""
 KEY_MOST = 4096
 """Maximum size of a key in bytes, as in corosync-keygen(8)."""
 KEYS_MOST = 2
@@ -75,9 +76,9 @@ QUESTION_MOST = 1024 + NEWCOMER_MOST + FILTER_MOST + ROTATION_MOST
 FILE_MOST = TEXT_MOST + NAME_MOST + 5 * NODES_MOST + 64
 KEYS_BYTES_MOST = KEYS_MOST * (KEY_MOST + NAME_MOST) + 64
 SETTINGS_MOST = 64 * 1024
-"""Maximum size in bytes of a settings file that is sent."""
+"""Maximum size in bytes of the settings file in an answer."""
 EVENTS_MOST = 64 * 1024
-"""Maximum size in bytes of the events that are sent."""
+"""Maximum total size in bytes of the events in an answer."""
 ANSWER_MOST = FILE_MOST + KEYS_BYTES_MOST + SETTINGS_MOST + EVENTS_MOST + 256
 OWN_MOST = 40
 TOKEN_BYTES = 20
@@ -90,8 +91,8 @@ Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_B
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag="corolistener pull 1"):
-    """The server's first frame. The tag holds the protocol name and version, so a client of another version rejects the
-    frame."""
+    """The server's first frame. Its msgpack tag names the protocol and its version, so a client that uses another protocol
+    version rejects the frame."""
 
     nonce: Nonce
 
@@ -107,7 +108,7 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
     - `leaver`: the id of a node to remove from the nodelist, or 0.
     - `rotation`: an encrypted Rotation; empty unless keys are being rotated.
 
-    Older servers ignore `events`, and reject the mac of a question that has `newcomer`, `leaver` or `rotation`.
+    Older servers ignore `events`, and reject the mac of a request that has `newcomer`, `leaver` or `rotation`.
     """
 
     nonce: Nonce
@@ -122,7 +123,7 @@ class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
-    """The server's answer to a Question. Trust the content only after `verified()` has checked it.
+    """The server's answer to the client's request. Trust the content only after `verified()` has checked it.
 
     - `file`: the encoded File.
     - `keys`: the encrypted cluster keys; empty unless the client used a join token.
@@ -281,18 +282,18 @@ def question(
 
 
 def authentic(question: Question, secret: bytes, greeting: Greeting) -> bool:
-    """Return whether the question's mac is valid for this secret and this greeting."""
+    """Return whether the mac of the client's request is valid for this secret and this greeting."""
     return hmac.compare_digest(_question_mac(secret, greeting, question), question.mac)
 
 
 def rotation_in(question: Question, secret: bytes, greeting: Greeting) -> Rotation | None:
-    """Decrypt and return the key rotation step of an authenticated question, or None if absent. Raises PeerError."""
+    """Decrypt and return the key rotation step of an authenticated request, or None if it has no step. Raises PeerError."""
     plain = _crossed(secret, greeting, question, question.rotation, "rotation")
     return _decoded(_rotation, plain) if plain else None
 
 
 def newcomer_in(question: Question) -> Newcomer | None:
-    """Return the description of the joining machine, or None if the question is not a join request. Raises PeerError."""
+    """Return the description of the joining machine, or None if the client does not ask to join. Raises PeerError."""
     return _decoded(_newcomer, question.newcomer) if question.newcomer else None
 
 
@@ -305,10 +306,10 @@ def answer(
     settings: bytes = b"",
     events: bytes = b"",
 ) -> Answer:
-    """Build the answer to `question`.
+    """Build the answer to the client's request `question`.
 
     The answer always contains `file`. `keys` are included only if the client used a join token, and `settings` and `events`
-    only if requested. Call this function in a thread, because a large answer takes 10 ms or more.
+    only if requested. Call this function in a thread, because building a large answer takes 10 ms or more.
     """
     body = msgspec.msgpack.encode(file)
     wrapped = _crossed(secret, greeting, question, msgspec.msgpack.encode(keys)) if question.token_id else b""
@@ -322,7 +323,7 @@ def answer(
 def verified(answer: Answer, secret: bytes, greeting: Greeting, question: Question) -> tuple[File, tuple[Key, ...]]:
     """Verify an answer, and return its file and keys. An answer contains keys only if the client used a join token.
 
-    Raises PeerError if the answer's mac is not valid for this secret and this question.
+    Raises PeerError if the answer's mac is not valid for this secret and this request.
     """
     mac = _answer_mac(secret, greeting, question, answer.file, answer.keys)
     if not hmac.compare_digest(mac, answer.mac):
@@ -350,7 +351,7 @@ def new_token() -> bytes:
 
 
 def token_id(token: bytes) -> bytes:
-    """Return an id that identifies the token and can be sent unencrypted: it reveals nothing about the token."""
+    """Return an id for the join token. The id reveals nothing about the token, so it can be sent unencrypted."""
     return _subkey(token, "token id")[:TOKEN_ID_BYTES]
 
 
@@ -386,7 +387,7 @@ def _subkey(secret: bytes, purpose: str) -> bytes:
 
 
 def _mac(key: bytes, *parts: bytes) -> bytes:
-    """Return the mac of all parts. Each part is prefixed with its length, so different lists never give the same input."""
+    """Return the mac of all parts. Each part is prefixed with its length, so different lists never give the same HMAC input."""
     state = hmac.new(key, digestmod="sha256")
     for part in parts:
         state.update(len(part).to_bytes(8, "big"))
@@ -407,13 +408,13 @@ def _answer_mac(secret: bytes, greeting: Greeting, question: Question, file: byt
 
 
 def _sealed(secret: bytes, greeting: Greeting, question: Question, plain: bytes, purpose: str) -> bytes:
-    """Encrypt `plain` and put a mac in front. Returns b"" for empty input."""
+    """Encrypt `plain`, and prepend a mac to the result. Returns b"" for empty input."""
     hidden = _crossed(secret, greeting, question, plain, purpose)
     return _seal(secret, greeting, question, hidden, purpose) + hidden if hidden else b""
 
 
 def _unsealed(secret: bytes, greeting: Greeting, question: Question, sealed: bytes, purpose: str) -> bytes:
-    """Verify and decrypt the output of `_sealed`. Raises PeerError if it was made with another secret or question."""
+    """Verify and decrypt the output of `_sealed`. Raises PeerError if the mac does not match this secret and request."""
     mac, hidden = sealed[:MAC_BYTES], sealed[MAC_BYTES:]
     if sealed and not hmac.compare_digest(mac, _seal(secret, greeting, question, hidden, purpose)):
         raise PeerError(0, f"the {purpose} were not sent with our key")
@@ -426,7 +427,7 @@ def _seal(secret: bytes, greeting: Greeting, question: Question, hidden: bytes, 
 
 
 def _crossed(secret: bytes, greeting: Greeting, question: Question, plain: bytes, purpose: str = "keys") -> bytes:
-    """Encrypt or decrypt: XOR the bytes with the keystream of this exchange for one purpose."""
+    """Encrypt or decrypt the bytes by XOR with a keystream. The keystream is specific to this connection and this purpose."""
     stream = itertools.chain.from_iterable(_blocks(_subkey(secret, purpose), greeting.nonce + question.nonce))
     return bytes(byte ^ mask for byte, mask in zip(plain, stream, strict=False))
 

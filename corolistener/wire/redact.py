@@ -2,8 +2,8 @@
 
 A VM definition can contain console passwords, and is stored with its checksum. If only the password were masked, an attacker
 could try passwords until the checksum matches. So definitions and their fragments are masked completely. corosync.conf is not
-masked, because corosync's key is in a separate file. Masking preserves lengths, because the core's decisions depend on them. So
-a redacted journal replays exactly like the original.
+masked, because corosync's key is in a separate file. Masking preserves lengths, because the core's decisions depend on the
+lengths. So a redacted journal replays exactly like the original.
 """
 
 import base64
@@ -20,7 +20,8 @@ SECRET = re.compile(
     (?: " ((?:[^"\\]|\\.)*) | ' ((?:[^'\\]|\\.)*) | (\S+) )
     """  # noqa: E501
 )
-"""Matches a keyword and the secret after it. The secret is quoted (the closing quote may be missing), or ends at a space."""
+"""Matches a keyword and the secret that follows the keyword. The secret either ends at a space or is in quotes. The closing
+quote is optional."""
 TOKEN = re.compile(r"(?<![0-9A-Za-z])(?=[0-9A-Za-z]*[A-Za-z])(?![0-9a-f]+(?![0-9A-Za-z]))[0-9A-Za-z]{32}(?![0-9A-Za-z])")
 """Matches a join token: 32 letters and digits. Hexadecimal strings are excluded, because they are checksums."""
 DEFINITION = re.compile(r"<(?:domain|devices|graphics|secret|disk|qemu:)[\s>].*", re.S)
@@ -40,7 +41,7 @@ def content(value: bytes) -> bytes:
 
 
 def packed(data: Any) -> Any:
-    """Return the output of wire.values.pack without secrets."""
+    """Remove the secrets from a value that wire.values.pack has encoded, and return the result."""
     match data:
         case str():
             return text(data)

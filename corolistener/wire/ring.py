@@ -146,7 +146,7 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
 
 
 def _shared(inventory: reports.Inventory) -> reports.Inventory:
-    """Return the inventory with its reports interned, to save memory.
+    """Return the inventory with equal VM reports replaced by one shared object, to save memory.
 
     Most reports are duplicates: a node resends all its reports whenever one instance changes, and the journal keeps hundreds of
     inventories.
@@ -156,7 +156,7 @@ def _shared(inventory: reports.Inventory) -> reports.Inventory:
 
 @lru_cache(maxsize=4096)
 def _known(report: reports.Report) -> reports.Report:
-    """Intern a report: the cache returns the same object for all equal reports."""
+    """Return one shared object for all equal VM reports (interning)."""
     return report
 
 

@@ -1,6 +1,6 @@
 """Encodes the core's values and state as JSON for journals, and decodes them. Each value carries the name of its type.
 
-Use this module only for files that this program has written: type names are looked up only among the core's own types.
+Use this module only for files that this program has written. Type names are looked up only among the core's own types.
 """
 
 import base64
@@ -37,7 +37,7 @@ def modules() -> Iterator[ModuleType]:
 
 
 def pack(value: Any) -> Any:
-    """Return any value of the core as plain JSON data. Raises TypeError for other values."""
+    """Convert any value of the core to plain JSON data. Raises TypeError for other values."""
     match value:
         case Enum():
             return {"!": type(value).__name__, "v": value.value}
@@ -96,7 +96,7 @@ def dump_line(value: Any, secrets: bool = True) -> str:
 
 
 def load_line(text: str, path: str, line: int) -> Any:
-    """Return the value of one line. Raises ConfigError with file and line."""
+    """Decode the value in one line of a journal. Raises ConfigError with the file name and the line number."""
     try:
         return unpack(json.loads(text))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:

@@ -14,19 +14,19 @@ TEXT_MOST = 1024
 LIST_MOST = 1000
 SHOWN_MOST = 60
 LONG = {("config-push", "text")}
-"""Arguments that hold a whole file. The code that reads the file limits its length."""
+"""Arguments that hold a whole file. Their length is limited by the code that parses the file."""
 
 Frame = dict[str, Any]
 
 
 def shown(value: object) -> str:
-    """Return a value for an error message: on one line, printable and short."""
+    """Format a value for an error message. The result is one short, printable line."""
     text = repr(value)
     return text if len(text) <= SHOWN_MOST else f"{text[:SHOWN_MOST]}…"
 
 
 def one_line(text: str) -> str:
-    """Replace unprintable characters: the text may come from a client, and must not control a terminal."""
+    """Replace unprintable characters, because text from a client must not be able to send control codes to a terminal."""
     return "".join(each if each.isprintable() else "?" for each in text)
 
 

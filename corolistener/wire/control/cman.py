@@ -1,4 +1,4 @@
-"""Parses the requests about votes, `kill` and shutdown (docs/cman.md), and builds the answer to `leave`.
+"""Parses the requests that change votes, kill a node or shut a node down (docs/cman.md), and builds the answer to `leave`.
 
 Each parser raises RequestRefused `bad-request` if an argument is invalid.
 """
@@ -45,12 +45,12 @@ def leave_in(args: Frame) -> tuple[bool, bool, bool, bool]:
 
 
 def leave_frame(overruled: Iterable[Veto]) -> Frame:
-    """Return the answer to `leave`, which lists the vetoes that a forced shutdown has overruled."""
+    """Return the answer to the `leave` request. The answer lists the vetoes that a forced shutdown has ignored."""
     return {"overruled": [veto._asdict() for veto in overruled]}
 
 
 def shutdown_reply_in(args: Frame) -> tuple[bool, str]:
-    """Return whether a local program agrees to the shutdown, and its reason as one printable line."""
+    """Return whether a local program agrees to the shutdown, and the program's reason as one printable line."""
     yes, reason = yes_in(args, "yes"), args.get("reason") or "no reason given"
     if not isinstance(reason, str):
         raise RequestRefused("bad-request", f"reason: expected text, found {shown(reason)}")

@@ -19,8 +19,8 @@ the last four, need the admin socket.
 
 - The config-* and node-* verbs are cluster-wide transactions. They send progress frames, and return {version, stored, of,
   probation_ms}: the new config_version, how many of the members have stored it, and the period in which the loss of a node or
-  of quorum rolls it back. If the cluster cannot lose another vote without losing quorum, they also return {votes, needed}: the
-  votes present, and the votes needed for quorum.
+  of quorum rolls the change back. If the cluster cannot lose another vote without losing quorum, they also return {votes,
+  needed}: the votes present, and the votes needed for quorum.
 - fence-confirm, panic and recover change the ledger. They return {in_force}: whether a majority has the change on disk.
 - The vm-* verbs and maintenance return {node} as soon as a node starts the work. `node` is the VM's current or target node, or
   null. `vms` shows the progress.
@@ -88,8 +88,8 @@ Services for programs (docs/client.md). An event is a frame without an id: {"eve
     quorum-device-poll        alive (true, false); returns {counted}
     quorum-device-unregister  takes nothing
 
-A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If it is refused, the
-event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
+A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If the daemon refuses
+the message, the event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
 The frame {"cancel": ID} cancels a pending request, just as closing the connection would. That request gets no answer.
 """
 
@@ -171,7 +171,7 @@ VERBS = {
 """The socket that each verb needs. The admin socket also accepts all CLIENT verbs, except CLIENT_ONLY."""
 CLIENT_ONLY = ("subscribe", "bind", "unbind")
 """Verbs for events and messages. These verbs are rejected on the admin socket, because that socket allows only a few
-connections and its use of event loop time is not limited."""
+connections and has no limit on the event loop time that they use."""
 PROGRESS = {
     "votes": ("node", "votes"),
     "leaving": (),
@@ -213,10 +213,8 @@ def encode(frame: Mapping[str, Any]) -> bytes:
 
 
 def answer_of(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return a success frame around the already encoded JSON `ok`, in three pieces: head, `ok` and tail.
-
-    Raises FrameError if the frame is longer than MOST.
-    """
+    """Wrap the already encoded JSON `ok` in a success frame. Returns three pieces: head, `ok` and tail. Raises FrameError if
+    the frame is longer than MOST."""
     head, tail = b'{"id":%d,"ok":' % number, b"}"
     size = len(head) + len(ok) + len(tail)
     if size > MOST:
@@ -262,8 +260,8 @@ def _object(body: bytes) -> Frame:
 
 
 def _whole(digits: str) -> int | float:
-    """Parse a JSON integer. An integer with too many digits becomes infinity, so that the request can still be parsed and is
-    then rejected by the argument check."""
+    """Parse a JSON integer. An integer with too many digits becomes infinity, so that parsing does not fail. The argument check
+    then rejects the request."""
     return float("inf") if len(digits) > DIGITS_MOST else int(digits)
 
 

@@ -12,7 +12,7 @@ from corolistener.wire.control.frames import MESSAGE_MOST, PORT_MOST
 NAME_MOST = 64
 """Maximum length in bytes of the name of a program, a barrier or a quorum device."""
 NODES_MOST = 128
-"""Maximum number of nodes at a barrier: corosync's CPG_MEMBERS_MAX."""
+"""Maximum number of nodes that can wait at a barrier. Equal to corosync's CPG_MEMBERS_MAX."""
 
 
 class _Message(msgspec.Struct):
@@ -24,7 +24,7 @@ class _Message(msgspec.Struct):
 
 
 def message_of(frame: Frame) -> _Message:
-    """Return the checked content of a frame with the key `send`. Raises RequestRefused `bad-request`."""
+    """Validate a frame that has the key `send`, and return its message. Raises RequestRefused `bad-request`."""
     try:
         return msgspec.convert(frame, _Message)
     except (msgspec.ValidationError, UnicodeError) as error:

@@ -27,7 +27,7 @@ GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 """Matches a valid name of a VM group. The name must be a single word, because it is used in the hypervisor's metadata and on
 command lines."""
 NAME_MOST, UUID_MOST = 255, 64
-"""Maximum length of a VM's name (bytes) and UUID (characters). Hypervisors use the name as a file name."""
+"""Maximum length of a VM's UUID in characters, and of its name in bytes, because hypervisors use the name as a file name."""
 RANK_MOST = 2**31 - 1
 REASON_MOST = 500
 """Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""
@@ -152,7 +152,7 @@ def change_of(verb: str, args: Frame) -> Change:
 def _added(args: Frame) -> AddNode | AddNodes:
     """Return the configuration change for a `node-add` request, which has either one `address` or a list of `addresses`.
 
-    One request can add at most TOKENS_MOST nodes, because no more join tokens can be valid at a time.
+    One request can add at most TOKENS_MOST nodes, because that is the limit on join tokens that are valid at a time.
     """
     priority, replication = whole_in(args, "priority", PRIO_MAX, 0), _switch(args)
     addresses = args.get("addresses")

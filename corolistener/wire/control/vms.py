@@ -52,7 +52,7 @@ def _selection_in(args: Frame) -> Selection:
 
 
 def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:
-    """Return this node's unmanaged VMs, plus the VMs that members report but the ledger does not contain."""
+    """Return the unmanaged VMs of this node, plus the VMs that members report but that are missing from the ledger."""
     found: list[Frame] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
     for node, each in core.unmanaged():
         found = [one for one in found if one["name"] != each.vm.name]
