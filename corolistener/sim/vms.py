@@ -284,15 +284,15 @@ class VmWorld:
                 self.users.wanted[name] = False
                 self.users.shut_down.add(name)
                 self.users.began.pop(name, None)
-                self._seen_down(name, number)
+                self._seen_down(name, number, instance.ending)
                 node.hypervisor.end_by_hand(name, late_ms=late_ms)
         self.world.changed()
 
-    def _seen_down(self, name: VmName, node: NodeId) -> None:
-        """Record a user's shutdown of a VM for the checkers, if the node's daemon was connected and so must have noticed it."""
+    def _seen_down(self, name: VmName, node: NodeId, ending: bool) -> None:
+        """Record a user's shutdown if the daemon must notice it: it is connected, and has not asked for it (`ending`)."""
         row, heard = self.newest().placements.get(name), self.nodes[node].hypervisor.listener is not None
         self.users.downs.pop(name, None)
-        if row is not None and row.node == node and heard and node in self.world.daemons:
+        if row is not None and row.node == node and heard and not ending and node in self.world.daemons:
             self.users.downs[name] = Down(self.world.heap.now, node, self.world.daemons[node], row.generation)
 
     def measure(self, node: NodeId) -> None:

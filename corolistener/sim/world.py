@@ -415,7 +415,8 @@ class World:
         corosync = self.totem.nodes[node]
 
         def connect() -> None:
-            if self.daemons.get(node) is daemon and self.totem.nodes.get(node) is corosync and not daemon.connected:
+            same = self.daemons.get(node) is daemon and self.totem.nodes.get(node) is corosync
+            if same and not daemon.connected and daemon.pump.broken is None:  # a broken daemon never rejoins the group
                 if daemon.paused:
                     self.heap.after(100, connect)
                     return

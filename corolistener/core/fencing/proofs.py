@@ -48,7 +48,7 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
     found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
-        if node not in s.fencing.gone or ledger.proven(node) is not None:
+        if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
         seen = evidence.proof(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
         if seen is not None:

@@ -46,6 +46,8 @@ class Group:
     sent: tuple[RingId, tuple[NodeId, ...]] | None = None
     said: dict[NodeId, Hello] = field(default_factory=dict)
     unawaited: set[NodeId] = field(default_factory=set)
+    hung: set[NodeId] = field(default_factory=set)
+    """Nodes that were declared absent although they have a process in the group, until they send a Hello or rejoin."""
     committed: Committed | None = None
     peers: dict[NodeId, Peer] = field(default_factory=dict)
     pending: dict[NodeId, Instant] = field(default_factory=dict)
@@ -163,6 +165,7 @@ class Group:
         If a node's daemon left but the node is still in the ring, the node becomes `pending`: the daemon may be restarting.
         """
         self.members = event.members
+        self.hung = (self.hung & set(event.members)) - set(event.joined)
         self._fresh()
         down = {node for node, why in event.left if why is Departure.NODEDOWN}
         self.down |= down & set(self.ring_nodes)
@@ -201,12 +204,19 @@ class Group:
         self.step()
         return True
 
+    def declared_absent(self, node: NodeId) -> bool:
+        """Remove a silent node. Return False if it was neither in the view nor in `pending`."""
+        if node in self.members and node != self.me:
+            self.hung.add(node)
+        return self.lose(node)
+
     def hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
         """Record a Hello that was sent for this ring and this group. Start a round (an exchange of Hellos) if none is open.
 
         A member sends one Hello per round, and only after its previous Hello was delivered. So a Hello is never counted in a
         later round by mistake.
         """
+        self.hung.discard(sender)
         if sender == self.me and self.sent == (hello.ring, hello.members):
             self.sent = None
         if (hello.ring, hello.members) != (self.ring, self.here) or sender not in self.here:
@@ -320,6 +330,7 @@ class Group:
     def disconnected(self) -> None:
         """Clear the ring, the group, the round and the view, because corosync is gone."""
         self.ring, self.ring_nodes, self.members = NO_RING, (), ()
+        self.hung.clear()
         self.open, self.sent = False, None
         self._fresh()
         self.down.clear()

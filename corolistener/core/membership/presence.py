@@ -5,8 +5,12 @@ from corolistener.ids import NodeId
 
 
 def here(s: MembershipScope, node: NodeId) -> bool:
-    """Return True if the node is in the view, or if its daemon is restarting or about to send its Hello."""
-    return node in s.group.peers or node in s.group.pending or node in s.group.here
+    """Return True if the node is in the view, or if its daemon is restarting or about to send its Hello.
+
+    A hung daemon stays in the CPG group, but its node counts as lost once the daemon is declared absent.
+    """
+    group = s.group
+    return node in group.peers or node in group.pending or (node in group.here and node not in group.hung)
 
 
 def called(s: MembershipScope, node: NodeId) -> str:

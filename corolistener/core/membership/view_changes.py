@@ -169,7 +169,7 @@ def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
         return
     s.out.note(NoteCode.ABSENT, node=message.node)
     yield DaemonAbsent(message.node)
-    if s.group.lose(message.node):
+    if s.group.declared_absent(message.node):
         yield from tell_lost(s, (message.node,))
     if message.node == s.me:
         yield from end_lease(s, Reason.LEASE_ENDED)
