@@ -32,7 +32,7 @@ def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> b
     made = []
     for each in needed(found):
         if (foreign := each.foreign()) is not None:
-            print(f"made no certificates for {each.program}: {foreign} was not created by corolistener and is kept")
+            print(f"keeping the certificates of {each.program}, because corolistener did not create {foreign}")
             continue
         addresses = _addresses(document)
         certificates.write(each, key_paths, addresses)

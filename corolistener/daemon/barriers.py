@@ -92,4 +92,4 @@ class Barriers:
 
 
 def _lost(nodes: Collection[int]) -> RequestRefused:
-    return RequestRefused("member-lost", f"the barrier has lost node {', '.join(map(str, sorted(nodes)))}")
+    return RequestRefused("member-lost", f"node {', '.join(map(str, sorted(nodes)))} left before reaching the barrier")

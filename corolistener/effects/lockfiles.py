@@ -52,7 +52,7 @@ class LockFiles:
         self.cleared: Facts = ()
 
     async def open(self) -> None:
-        """Clear the lock paths of files from earlier boots or other programs. If that fails, the daemon still starts."""
+        """Remove lock files that earlier boots or other programs have left. If that fails, the daemon still starts."""
         try:
             self.cleared = await self.clear_stale()
         except EffectError as error:

@@ -30,12 +30,15 @@ def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
     """Return whether this instance is legitimately missing from the ledger.
 
     That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
+    An isolated node may know of such a name conflict after the other nodes have resolved it.
     """
     instance, ledger = instance_of(vm_world, node, image), vm_world.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
         return False
     hidden = instance.vm.name in vm_world.nodes[node].hypervisor.hidden
-    return instance.let_go or hidden or instance.vm.name in ledger.placements
+    daemon = vm_world.world.daemons.get(node)
+    own = daemon.pump.core.state.replica.ledger if daemon is not None else vm_world.world.machines[node].memory.ledger
+    return instance.let_go or hidden or any(instance.vm.name in each.placements for each in (ledger, own))
 
 
 def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:

@@ -135,6 +135,8 @@ class ServiceChecker:
         if back is None or (back.dead and together and node not in self.excused):
             return False  # a paused daemon gets a grace period, because its node rejoins the ring before the pause is detected
         noticed_ms = timing.restart_ms if back.dead else FORMED_MS
+        if self.world.machines[node].suspended:  # its clock stood still too, so its lease expires late
+            noticed_ms = max(noticed_ms, self.world.daemons[node].config.timing.lease_ms)
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
 

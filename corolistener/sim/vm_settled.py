@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from corolistener.core.ledger import replication
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
-from corolistener.core.protocol.actions import Answer, Note
-from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts, identity_checkers
@@ -150,7 +150,7 @@ def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, Sta
     image, users = image_of(row.vm), vm_world.users
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
-        if node == row.node or node in instances:  # the cluster may undo a manual start elsewhere (docs/sabotage.md)
+        if node == row.node or node in instances:  # a manual start on another node may be undone (docs/sabotage.md)
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 

@@ -51,7 +51,7 @@ def test_without_an_answer_nothing_is_said_of_quorum() -> None:
     ("version", "changes", "authentic", "level", "word"),
     [
         ((3, 1, 7), DEBIAN, False, "ok", "3.1.7"),
-        ((3, 1, 7), "", False, "error", f"{FAULTS}, so every host"),
+        ((3, 1, 7), "", False, "error", f"{FAULTS}, so any host"),
         ((3, 1, 7), "", True, "warning", "a node with the ring's key"),
         ((3, 1, 10), "", False, "error", "CVE-2026-35091, CVE-2026-35092, so"),
         ((3, 1, 10), "CVE-2026-35092", False, "error", "CVE-2026-35091, so"),

@@ -458,7 +458,7 @@ def test_in_a_panic_every_verb_says_so(typed: Type, scene: Scene) -> None:
     assert (done.status, done.out, done.err.splitlines()[-1]) == (
         1,
         "",
-        "corolistener: nothing is decided about vms until `corolistener recover`",
+        "corolistener: the cluster is in panic mode: run `corolistener recover` first",
     )
 
 

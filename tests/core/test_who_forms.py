@@ -94,7 +94,7 @@ def test_whose_daemon_was_restarted_was_not_left_behind() -> None:
     waiting = replace(BASE, pending=(NodeId(3),))
     said = hellos(n1=waiting, n2=waiting, n3=replace(BASE, epoch=Epoch(), holding=True))
     assert disallowed(said) == nodes()
-    assert form(said, RING).claims == nodes(3)
+    assert form(said, RING).holders == nodes(3)
     assert form(said, RING).pending == nodes()
 
 
@@ -154,9 +154,9 @@ def test_what_was_committed_while_they_spoke_counts() -> None:
     assert form(hellos(n1=replace(BASE, agreed=ConfigId(3, "c"))), RING, Committed(NEW, OLD, ())).agreed == ConfigId(3, "c")
 
 
-def test_claims_are_those_who_hold_and_those_out_of_sight() -> None:
+def test_possible_holders_include_absent_nodes() -> None:
     said = hellos(n1=replace(BASE, holding=True, claims=nodes_of(2, 7)), n2=replace(BASE, claims=nodes_of(8)))
-    assert form(said, RING).claims == nodes(1, 7, 8)
+    assert form(said, RING).holders == nodes(1, 7, 8)
 
 
 def nodes_of(*numbers: int) -> tuple[NodeId, ...]:

@@ -10,7 +10,7 @@ import pytest
 
 from lab.agents import Manner
 from lab.node import Node
-from lab.stories import PATIENT, noted, status
+from lab.stories import PATIENT, holds, noted, settled, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -157,6 +157,18 @@ def test_a_paused_daemon_on_a_cut_node_is_bitten() -> None:
         assert n3.dog.bitten
         suspended_first(made, "web", n3, home)
         assert made.proofs(n3) == {"watchdog"}
+
+
+def test_the_node_of_a_hung_daemon_is_fenced() -> None:
+    """The stopped process stays in the CPG group, and the node has no watchdog. Only the fence agent can end the wait."""
+    with vms() as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n1)
+        settled(made.cluster, n1)
+        n1.pause_daemon()
+        made.runs_on("web", n2, n3)
+        assert made.proofs(n1) == {"agent"}
+        wait_for(lambda: holds(n2) == (True, True, True), "the next master has the address, the locks and the service")
 
 
 # -- masters, daemons, power

@@ -3,11 +3,11 @@
 from dataclasses import replace
 from typing import Any
 
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import Inventory, VmState
 from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, Listed
 from corolistener.core.recovery import adoption
 from corolistener.core.state import State
-from corolistener.core.vms import reconciler, rogues
+from corolistener.core.vms import inventory, reconciler, rogues
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import Instant
 
@@ -33,7 +33,15 @@ def _first_definition(row: Any, *rest: Any) -> Any:
     return replace(new, vm=replace(new.vm, definition=row.vm.definition or new.vm.definition))
 
 
+_inventory = inventory.inventory
+
+
+def _no_namesakes(*args: Any, **options: Any) -> Inventory:
+    return replace(_inventory(*args, **options), blocked=())
+
+
 IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
+    "a foreign namesake is adopted": [(inventory, "inventory", _no_namesakes)],
     "what the settings hide is taken for gone": [(reconciler, "seen", _hidden_is_gone)],
     "what is not ours is touched": [(rogues, "judge", lambda s, sure: None)],
     "what began without a lease is destroyed": [(rogues, "unheard", lambda s, instance, row: False)],

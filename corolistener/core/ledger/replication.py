@@ -114,6 +114,11 @@ def is_committed(s: LedgerScope, name: VmName, upto: int) -> bool:
     return upto >= s.replica.changed.get(name, 0)
 
 
+def is_stored(s: LedgerScope, index: int) -> bool:
+    """Return True if this node's own disk has the current term of the ledger up to `index`."""
+    return same_term(s.replica.stored, s.replica.version) and s.replica.stored.index >= index
+
+
 # -- delivered messages
 
 

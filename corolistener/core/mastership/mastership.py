@@ -251,8 +251,8 @@ def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, 
 def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
     """Log the former masters that delay the start of the service.
 
-    The log entry gives the full length of the wait in ms. If the wait has no timeout and needs a proof, the entry gives the
-    minutes waited so far.
+    The log entry gives the full length of the wait in ms. If only a fencing proof can end the wait, the entry gives
+    the minutes waited so far instead.
     """
     others = [node for node in sorted(s.holders.possible) if node != s.me]
     silent = [node for node in others if node in s.holders.unattended]

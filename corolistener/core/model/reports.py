@@ -96,7 +96,7 @@ class Inventory:
 
     - `dormant`: managed VMs that are defined on the node.
     - `undefined`: VMs that belong on the node, but whose definition a user has removed.
-    - `blocked`: VMs whose name is taken by another VM's definition on the node, each with the UUID of that other VM.
+    - `blocked`: VMs whose name is taken on the node by another VM (defined or running), each with the other VM's UUID.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.
     """
 

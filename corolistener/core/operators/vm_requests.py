@@ -154,7 +154,7 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
     if isinstance(request, MaintenanceRequest):
         return _maintained(s, request, message.by), request.node
     if s.replica.ledger.panic is not None:
-        raise Refusal("panic", "nothing is decided about vms until `corolistener recover`")
+        raise Refusal("panic", "the cluster is in panic mode: run `corolistener recover` first")
     if isinstance(request, FenceRequest):
         return _fenced(s, request.node), request.node
     row = _changeable(s, request)

@@ -122,21 +122,30 @@ def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
 def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:
     """Add a running VM to the ledger on its current node, and mark the VM as frozen if it runs on several nodes.
 
-    If a different VM in the ledger has the same name, freeze that VM instead.
+    A VM is not adopted while its node reports a name conflict, because that node would let the VM run without a lease. The node
+    reports again after it has stored the removal of the other VM.
     """
-    s, other = draft.s, draft.named(report.vm.name)
-    if row is None and other is not None and not member_reports.vacant(s, other):
-        if other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
-            return  # the node will report again after the ledger has recorded the old VM's stop and freed the name
+    s, name = draft.s, report.vm.name
+    if row is None and (other := draft.named(name)) is not None:
+        _name_conflict(draft, node, report, other)
+    elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
+        nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
+        nodes.append(node)
+        twice = "runs on nodes " + ", ".join(str(each) for each in nodes) if len(nodes) > 1 else ""
+        s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
+        draft.place(replace(row, frozen=twice) if row is not None else Placed(report.vm, node, 1))
+
+
+def _name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
+    """Handle a new VM that has the name of the ledger row `other`. Remove that row if its VM is gone; otherwise freeze it."""
+    s = draft.s
+    if member_reports.vacant(s, other):
+        draft.forget(other, f"another VM has its name, {report.vm.uuid}")
+    elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
+        return  # the node will report again after the ledger has recorded the old VM's stop
+    elif not other.frozen:
         why = f"has the name of another VM, {report.vm.uuid}, which runs on node {node}"
-        _freezes(draft, other, other if other.frozen else replace(other, frozen=why))
-        return
-    nodes = draft.nodes.setdefault(row.vm.name if row is not None else report.vm.name, [])
-    nodes.append(node)
-    twice = "runs on nodes " + ", ".join(str(each) for each in nodes) if len(nodes) > 1 else ""
-    s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=report.vm.name, node=nodes[0], why=twice)
-    generation = other.generation + 1 if other is not None else 1
-    draft.place(replace(row, frozen=twice) if row is not None else Placed(report.vm, node, generation))
+        _freezes(draft, other, replace(other, frozen=why))
 
 
 def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:

@@ -250,7 +250,7 @@ def _state(s: StatusScope, row: Placed, members: MemberReports) -> str:
 
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:
-    """Return the state of a VM when none of the nodes that may have an instance of the VM is present."""
+    """Return the state of a VM whose node is absent. If the VM is moving, both of its nodes are absent."""
     if not s.quorate or any(presence.here(s, node) for node in row.holders):
         return IN_DOUBT
     return "lost" if row.on else "none"

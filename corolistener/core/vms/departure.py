@@ -70,7 +70,7 @@ def empty(s: VmsScope, now: Instant) -> bool:
 
 
 def told_at_rest(s: VmsScope) -> bool:
-    """Return True if this node has reported all its VMs as suspended or gone, or if this node is in no view.
+    """Return True if this node has reported all its VMs as suspended or gone, or if it is not a member of a view.
 
     A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
     """

@@ -26,6 +26,7 @@ def inventory(
     rows = ledger.placements
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
+    namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
     return Inventory(
         instances=tuple(_report(instance, unkept.get(instance.vm.name, "")) for instance in said),
         ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
@@ -33,7 +34,7 @@ def inventory(
         complete=instances.known and all_said,
         dormant=dormant,
         undefined=tuple(sorted(name for name in instances.undefined if name in rows and rows[name].node == me)),
-        blocked=blocked,
+        blocked=tuple(sorted([*blocked, *namesakes])),
         saved=tuple(sorted(name for name in instances.saved if name in rows and saved(instances, rows[name], me))),
     )
 

@@ -122,7 +122,8 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         s.instances.taken_in,
         unlisted.over(s, now),
     )
-    rows = (s.replica.concerned, min(upto, instances.upto), s.replica.ledger.panic is None, ready)
+    stored = replication.is_stored(s, instances.upto)
+    rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
     others = (s.group.news, upto, s.replica.version) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
     if changed or any(now >= at for at in _due(instances)):

@@ -25,7 +25,9 @@ def judge(s: VmsScope, sure: bool) -> None:
     other nodes.
     """
     for name, instance in s.instances.vms.items():
+        was_foreign = instance.foreign
         _judge(s, name, instance, sure)
+        s.instances.turn += was_foreign and not instance.foreign
         if name in s.instances.replaced:
             _track_replaced(s, name, instance)
         instance.fresh = up_to_date(s, instance, s.replica.ledger.row_of(instance.vm))
@@ -55,7 +57,9 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     if instance.state is None or ledger.row_of(instance.vm) is not None:
         instance.foreign = False
         return
-    stranger = bool(instance.unmanaged) or row is not None
+    # The next daemon process decides from the ledger on disk. It must not find a VM foreign that the master has adopted.
+    unstored = instance.foreign and not replication.is_stored(s, s.replica.changed.get(name, 0))
+    stranger = bool(instance.unmanaged) or row is not None or unstored
     free = instance.foreign or not instance.generation or (sure and upto >= 0 and replication.is_committed(s, name, upto))
     instance.foreign = stranger and free
 

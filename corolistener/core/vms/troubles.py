@@ -79,7 +79,7 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
-    """Return `target`, but postpone destroying an incoming instance, because its migration may have completed meanwhile."""
+    """Return the desired state `target`, but delay destroying an incoming instance, because its migration may be complete."""
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.grace_until = None
         return target

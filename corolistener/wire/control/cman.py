@@ -22,7 +22,7 @@ class Veto(NamedTuple):
 
 
 def votes_in(args: Frame) -> int:
-    """Return the argument `votes` of the requests `votes` and `expected`."""
+    """Return the number of votes in a `votes` or `expected` request."""
     votes = args.get("votes")
     if type(votes) is not int or votes < 0:
         raise RequestRefused("bad-request", f"votes: expected a whole number from 0, found {shown(votes)}")
