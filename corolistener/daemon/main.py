@@ -5,7 +5,6 @@ import contextlib
 import gc
 import os
 import signal
-import subprocess
 import sys
 import traceback
 from collections.abc import Awaitable, Coroutine, Mapping, Sequence
@@ -26,6 +25,7 @@ from corolistener.daemon.links import Survey, linked_nodes
 from corolistener.daemon.node import Node
 from corolistener.daemon.notes import Log
 from corolistener.daemon.operators import Operators
+from corolistener.daemon.restart_job import restart_job
 from corolistener.daemon.sdnotify import Notifier, take_kept
 from corolistener.daemon.services import Services
 from corolistener.daemon.settings import Settings
@@ -43,7 +43,6 @@ from corolistener.effects.watchdog_device import DeviceFile
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.ids import NodeId
 
-UNIT = "corolistener.service"
 SWITCH_S = 0.0005
 """Python's thread switch interval in seconds: how long another thread can keep the GIL while the event loop waits. The default
 of 5 ms is longer than a whole takeover."""
@@ -374,19 +373,3 @@ class _Shell:
         node.unusable = ""
         node.reconfigure(replace(fresh, paths=node.settings.paths, locks=node.settings.locks), cluster)
         await detached(partial(_keep_settings, fresh, self._path, log))
-
-
-def restart_job() -> bool:
-    """Return whether systemd is restarting this unit. In that case, the next process starts at once and takes over.
-
-    Returns False if systemd did not start this process (no INVOCATION_ID), or if systemd does not answer.
-    """
-    if not os.environ.get("INVOCATION_ID"):
-        return False
-    try:
-        listed = subprocess.run(
-            ["systemctl", "list-jobs", "--no-legend", "--plain"], capture_output=True, text=True, timeout=2, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired):
-        return False
-    return any(words[1:3] == [UNIT, "restart"] for words in map(str.split, listed.stdout.splitlines()))

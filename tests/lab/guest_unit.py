@@ -13,6 +13,7 @@ from pathlib import Path
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
 from corolistener.daemon.notes import Log
+from corolistener.daemon.restart_job import restart_job
 from corolistener.daemon.sdnotify import Notifier, take_kept
 from corolistener.effects.watchdog import Mode, Watchdog
 from corolistener.effects.watchdog_device import DeviceFile
@@ -52,8 +53,6 @@ async def life() -> None:
         tell("fed")
         notifier.feed()
         await asyncio.sleep(EVERY_S)
-    from corolistener.daemon.main import restart_job  # late: so a slow guest loads the whole daemon twice, not four times
-
     if await asyncio.to_thread(restart_job):
         tell("left to the next")
         return

@@ -2,7 +2,7 @@
 dog=/sys/class/watchdog/watchdog0/state
 
 count() { grep -c -- "$1" /run/told; }
-await() { until [ "$(count "$1")" -ge "$2" ]; do sleep 0.2; done; }
+await() { until [ "$(count "$1")" -ge "$2" ]; do sleep 1; done; }
 fed() { await '^fed' $(($(count '^fed') + 3)); }
 say() {
     kept=$(systemctl show -P NFileDescriptorStore corolistener.service)

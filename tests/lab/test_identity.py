@@ -144,6 +144,24 @@ def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
         wait_for(lambda: "test cannot start here" in n1.cli("check", check=False).stdout, "`check` names the conflict")
 
 
+def test_a_frozen_vm_of_a_lost_node_is_in_the_log_until_an_operator_starts_it() -> None:
+    """Rule 12. The witness identifies VMs by name, so its findings do not count here."""
+    with vms(verdict=False) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("test", n3)
+        made.cluster.storage.create_image("twin")
+        xml = domain_xml("test", image="/var/lib/shared/twin.img")
+        n1.hypervisor.define("test", xml.replace(uuid_of("test"), uuid_of("the twin")))
+        n1.hypervisor.virsh("start", "test")
+        wait_for(lambda: noted(n1, "vm-frozen", vm="test"), "it is frozen")
+        n3.power_off()
+        wait_for(lambda: noted(n1, "proven", node=3), "its node is proven off")
+        wait_for(lambda: noted(n1, "vms-wait", why="frozen", names="test"), "the master logs a reminder", 300)
+        assert not n2.hypervisor.running()
+        n1.cli("vm", "start", "test", "--on", "n2", timeout=300)
+        assert n2.hypervisor.running() == n1.hypervisor.running() == {"test"}
+
+
 def test_vms_that_are_destroyed_and_undefined_together_do_not_come_back() -> None:
     """Rule 14: libvirt's list can lack a VM before the event with the cause arrives. That must not count as a crash."""
     with vms(nodes=1, fencing=PATIENT) as made:

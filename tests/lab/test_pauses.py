@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted
@@ -123,3 +124,18 @@ def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:
         n3.hypervisor.virsh("suspend", "web")  # QEMU 7.2 sometimes aborts if the guest writes during the pivot
         n3.hypervisor.virsh("blockcommit", "web", "hda", "--active", "--pivot", "--wait")
         wait_for(lambda: known_as(n1, "web") == before, "the file below is the top again")
+
+
+def test_a_guest_that_panics_is_restarted_although_libvirt_preserves_it() -> None:
+    with vms(nodes=1, fencing=NO_AGENT) as made:
+        node = made.node(1)
+        made.cluster.storage.create_image("web")
+        xml = domain_xml("web").replace("</devices>", "<panic model='isa'/></devices><on_crash>preserve</on_crash>")
+        node.hypervisor.define("web", xml)
+        node.hypervisor.virsh("start", "web")
+        made.cared_for("web")
+        wait_for(lambda: made.witness.starts("web") == 1, "it has booted")
+        node.hypervisor.virsh("qemu-monitor-command", "web", "--hmp", "o /b 0x505 1")  # what a guest kernel does in a panic
+        wait_for(lambda: noted(node, "vm-crashed", vm="web"), "the panic counts as a crash")
+        wait_for(lambda: made.witness.starts("web") == 2, "it has booted again")
+        assert "running" in reason(node, "web")

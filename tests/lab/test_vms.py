@@ -142,6 +142,7 @@ def test_an_operator_confirms_a_node_that_is_only_cut_off() -> None:
         n3.heal()
         made.runs_on("web", n1, n2, limit=150)
         assert "web" not in n3.hypervisor.processes(), "the stale copy is gone"
+        wait_for(lambda: noted(n1, "proof-refuted", node=3, proof="operator"), "the log says that the node was not off")
         wait_for(lambda: not any(each["why"] for each in status(n1)["nodes"]), "and its node is admitted")
 
 
