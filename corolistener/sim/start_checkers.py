@@ -51,6 +51,7 @@ class StartChecker:
         passed = self.world.heap.now - (self.begun if self.begun is not None else self.world.heap.now)
         if passed + SLACK_MS < grace_ms:
             return f"node {by} fenced node {node} while it was booting, only {passed} ms after the cluster started"
-        if node in self.world.totem.nodes and self.world.totem.hears(by, node) and passed + SLACK_MS < 5 * grace_ms:
+        corosync = self.world.totem.nodes.get(by)  # knet links are not simulated, so only the ring shows a sign of life
+        if corosync is not None and node in corosync.ring.nodes and not corosync.news and passed + SLACK_MS < 5 * grace_ms:
             return f"node {by} fenced node {node} too early: its corosync had started"  # so 5 times the grace period applies
         return None
