@@ -70,7 +70,9 @@ def _records(vm_world: "VmWorld", node: NodeId) -> bool:
     members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
     for member in members:
         daemon = world.daemons.get(member)
-        if daemon is None or not daemon.responsive or daemon.machine.memory.full or not world.totem.hears(node, member):
+        if daemon is None or not daemon.responsive or not world.totem.hears(node, member):
+            return False
+        if daemon.machine.memory.full or daemon.machine.read_only:
             return False
         s = daemon.pump.core.state
         if not s.lease.valid(world.clock(member)) or not s.replica.open:

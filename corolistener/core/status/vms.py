@@ -275,7 +275,8 @@ def _given_up(row: Placed, members: MemberReports) -> bool:
 def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
     """Return why no node is starting a VM that should run ('' if that is not the case), and why nodes were rejected."""
     ledger = s.replica.ledger
-    if not row.on or state not in ("lost", "none"):
+    stuck = row.frozen and state == VmState.SUSPENDED.value  # no node resumes a frozen VM
+    if not row.on or not (stuck or state in ("lost", "none")):
         return "", ()
     if ledger.panic is not None:
         return "panic", ()
