@@ -52,6 +52,12 @@ class InstallChecker:
             return None
         if checker is None or instance is None or checker.leased.get(node) is daemon:
             return None
-        if image_of(instance.vm) not in checker.placed | checker.spoken and instance.running and instance.generation == 0:
+        image = image_of(instance.vm)
+        if (
+            image not in checker.placed
+            and (node, image) not in checker.spoken
+            and instance.running
+            and instance.generation == 0
+        ):
             return f"node {node} suspends {action.name}, although the VM was never in any ledger: {action.reason.value}"
         return None

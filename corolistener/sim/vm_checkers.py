@@ -65,8 +65,8 @@ class VmChecker:
         """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
         self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
         """The daemon that last suspended each instance."""
-        self.spoken: set[VmName] = set()
-        """The stable identifiers of all VMs that any daemon has ever reported."""
+        self.spoken: set[tuple[NodeId, VmName]] = set()
+        """All instances that a daemon has ever reported, as (node, stable identifier of the VM)."""
         self.leased: dict[NodeId, Daemon] = {}
         """For each node, the most recent daemon process that has held a lease."""
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
@@ -192,7 +192,7 @@ class VmChecker:
         All of the following must hold:
         - The instance has no generation label.
         - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
-        - The VM has never been reported by a daemon, or the daemon on its node has never held a lease.
+        - The node has never reported the VM, or the daemon on its node has never held a lease.
         """
         instance, daemon = identity_checkers.instance_of(self.vm_world, each.node, each.vm), self.world.daemons.get(each.node)
         if instance is None or instance.generation:
@@ -200,7 +200,7 @@ class VmChecker:
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
         named = mine.row_of(instance.vm) is not None if each.by_hand else each.vm in self.placed
         blind = each.node in self.vm_world.blind  # a daemon without a configured hypervisor reports no VMs
-        untold = blind or each.vm not in self.spoken
+        untold = blind or (each.node, each.vm) not in self.spoken
         return not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
 
     # -- actions
@@ -291,9 +291,9 @@ class VmChecker:
         match message:
             case Inventory():
                 self.promises.said(node, message)
-                self.spoken |= {image_of(each.vm) for each in message.instances}
+                self.spoken |= {(node, image_of(each.vm)) for each in message.instances}
             case Hello():
-                self.spoken |= {image_of(each.vm) for each in message.inventory.instances}
+                self.spoken |= {(node, image_of(each.vm)) for each in message.inventory.instances}
             case Farewell():
                 self.found(locked_at_farewell(self.world, node))
             case Term():

@@ -62,9 +62,15 @@ def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State],
     for name, vm in vm_world.users.vms.items():
         if not vm_world.users.wanted.get(name) or image_of(vm) in managed or vm_world.executions.now.get(image_of(vm)):
             continue
-        if waits := [node for node in states if _interrupted(world, vm_world, node, name)]:
+        waits = [node for node in states if _interrupted(world, vm_world, node, name)]
+        if waits and not _forgotten(world, vm_world, name):
             return f"{name} is suspended on {waits} and is not in the ledger"
     return None
+
+
+def _forgotten(world: "World", vm_world: "VmWorld", name: VmName) -> bool:
+    """Return whether `vm forget` has succeeded for this VM. An instance that a lost node brings back then stays suspended."""
+    return any(each == name and _granted(world, request) for request, each in vm_world.users.to_forget.items())
 
 
 def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bool:
