@@ -25,7 +25,7 @@ DOORS = {"cli", "client"}
 ROOMS = {path.parent.name for path in PACKAGE.glob("*/__init__.py")}
 FORBIDDEN_WORDS = {"Manager", "Handler", "Helper", "Util", "Base"}
 HABITS = {
-    r"\b(?:some|every|any|no)body\b": (20, "the name of the node, process or person"),
+    r"\b(?:some|every|any|no)body\b": (12, "the name of the node, process or person"),
     r"\b(?:is|are|was|were|has|have|had) to be\b": (2, "must be, or should be"),
     r"\bshall\b": (0, "must, may or can"),
     r"\bso (?:many|long)\b(?! (?:that|as)\b)": (0, "the number with its unit"),

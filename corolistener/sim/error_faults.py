@@ -1,7 +1,7 @@
 """Faults outside the assumptions of safety.md: an operator or a fence agent declares a node off while its VMs still run.
 
 The cluster then cannot prevent a VM from running on two nodes. The checkers require that one instance stops as soon as the
-node's daemon works again. The cluster must also log that the report was false.
+node's daemon works again.
 """
 
 from collections.abc import Sequence

@@ -53,11 +53,7 @@ class InstallChecker:
         if checker is None or instance is None or checker.leased.get(node) is daemon:
             return None
         image = image_of(instance.vm)
-        if (
-            image not in checker.placed
-            and (node, image) not in checker.spoken
-            and instance.running
-            and instance.generation == 0
-        ):
+        unheard_of = image not in checker.placed and (node, image) not in checker.spoken
+        if unheard_of and instance.running and instance.generation == 0:
             return f"node {node} suspends {action.name}, although the VM was never in any ledger: {action.reason.value}"
         return None

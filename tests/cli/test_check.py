@@ -152,7 +152,7 @@ def test_the_sums_with_corosyncs_timers() -> None:
     texts = [finding.text for finding in check_ring.times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")
     assert "within 7130 ms" in texts[1]
-    assert "after 18130 ms" in texts[2]
+    assert "within 18130 ms" in texts[2]
 
 
 def test_the_sums_with_the_files_timers() -> None:
