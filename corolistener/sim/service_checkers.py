@@ -69,7 +69,8 @@ class ServiceChecker:
         self.world = world
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
-        self.excused: dict[NodeId, Away] = {}
+        self.excused: set[NodeId] = set()
+        """Nodes whose service has not stopped since it was first allowed to run beside another node's service."""
         """For each node, the daemon outage that allows the service to run on this node and on another node at the same time.
         This exception still applies if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
@@ -128,9 +129,9 @@ class ServiceChecker:
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
         away = self.away.get(node)
         if away is not None:
-            if self.excused.get(node) is not away and not together and not self._known(away, other):
-                self.excused[node] = away
-            return self.excused.get(node) is away
+            if not together and not self._known(away, other):
+                self.excused.add(node)
+            return node in self.excused
         back, timing = self.back.get(node), self.world.options.timing
         if back is None or (back.dead and together and node not in self.excused):
             return False  # a paused daemon gets a grace period, because its node rejoins the ring before the pause is detected
@@ -176,6 +177,8 @@ class ServiceChecker:
         """Record in `away` and `back` which daemons have failed or returned."""
         for node, machine in self.world.machines.items():
             daemon = self.world.daemons.get(node)
+            if not machine.service:
+                self.excused.discard(node)
             if daemon is not None and daemon.responsive:
                 if (away := self.away.pop(node, None)) is not None:
                     self.back[node] = Back(now, away.dead)

@@ -144,7 +144,7 @@ def _frozen_unsettled(
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
-    allowed = all(accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
+    allowed = all(row.on and accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
     return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
 
 
@@ -156,7 +156,8 @@ def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, Sta
     image, users = image_of(row.vm), vm_world.users
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
-        if node == row.node or node in instances:  # a manual start on another node may be undone (docs/sabotage.md)
+        must_know = node == row.node and image not in users.shut_down  # else the node may have failed right after the start
+        if must_know or node in instances:  # a manual start on another node may be undone (docs/sabotage.md)
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 

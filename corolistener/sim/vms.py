@@ -254,8 +254,8 @@ class VmWorld:
         vm, hypervisor, row = self.users.vms[name], self.nodes[node].hypervisor, self.newest().placements.get(name)
         if not self.world.machines[node].powered or not hypervisor.answers or not vm.storages <= hypervisor.storages:
             return
-        if name in hypervisor.instances and hypervisor.instances[name].arriving:
-            return  # libvirt refuses: the domain is already active
+        if (there := hypervisor.instances.get(name)) is not None and (there.arriving or not there.vm.is_same(vm.uuid)):
+            return  # libvirt refuses: a domain with this name is already active
         rogue = any(each.hypervisor.instances.get(name) for other, each in self.nodes.items() if other != node)
         rogue = rogue or (row is not None and node not in row.holders)
         if rogue:
