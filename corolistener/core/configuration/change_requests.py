@@ -85,9 +85,9 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     - The members would lose quorum at the reload, so everything would stop until the change is undone. A rollback can cause
       that by restoring a removed node that is switched off.
     - An operator's file changes more than one vote at once.
-    - The file omits a node that may still run VMs. A new machine with the same node id would be mistaken for that node.
+    - The file omits a node that may still run VMs or the service. A new machine with its node id would be mistaken for it.
     """
-    request, cluster, ledger = s.transaction.request, outcome.cluster, s.replica.ledger
+    request, cluster = s.transaction.request, outcome.cluster
     if ticket != s.transaction.ticket or request is None or cluster is None:
         return outcome
     if not request.operators and request.cause is not Cause.ROLLED_BACK:
@@ -99,13 +99,20 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
         )
         return Outcome(Result.FAILED, f"{why}: `corolistener votes` changes them one at a time")
-    listed = {entry.id for entry in cluster.nodes}
-    for node in proofs.awaiting_recovery(s):
+    why = _omits_unproven(s, cluster, request.operators)
+    return Outcome(Result.FAILED, why) if why else outcome
+
+
+def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:
+    """Return why the file must not omit a node, or ''. `operators`: True for an operator's change, False for a rollback."""
+    ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
+    serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
+    for node in (*proofs.awaiting_recovery(s), *serving):
         if node not in listed and ledger.proven(node) is None:
-            names = ", ".join(row.vm.name for row in ledger.on(node) if row.on)
+            names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
             mend = f"`corolistener fence {node}`, or switch it off and `corolistener fence --confirm {node}`"
-            return Outcome(Result.FAILED, f"node {node} may still run {names}, and nothing proves that it does not: {mend}")
-    return outcome
+            return f"node {node} may still run {names}, and nothing proves that it does not: {mend}"
+    return ""
 
 
 def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:

@@ -175,12 +175,9 @@ def _start_next(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Insta
     """Start the first available task: the master's own change, an operator's request, or a reload that is due."""
     if now >= s.transaction.retry_at:
         _own(s, files, now)
-    if (
-        s.transaction.idle
-        and s.transaction.queue
-        and s.local_file.file == s.in_force.file
-        and s.duties.taken(s.config.cloud is not None)
-    ):
+    # The takeover comes first, unless it waits for a proof. That wait has no time limit.
+    free = s.transaction.queue and (s.holders.unattended or s.duties.taken(s.config.cloud is not None))
+    if free and s.transaction.idle and s.local_file.file == s.in_force.file:
         _begin(s, s.transaction.queue.pop(0))
     if s.transaction.idle and s.local_file.file == s.in_force.file and now >= s.changes.reload_at and _outdated(s):
         s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
