@@ -45,7 +45,7 @@ def switch(made: Vms, node: Node, release: Path | None) -> None:
     node.release = release
     node.start_daemon(supervised=True)
     wait_for(lambda: len(noted(node, "hypervisor-connected")) > connected and made.capable(node), f"{node.name} is back")
-    settled(made.cluster, made.node(1))
+    settled(made.cluster, made.on[0])
     loaded = node.run(["sh", "-c", "cat /proc/[0-9]*/maps 2>/dev/null | grep corosync/_cpg"]).stdout
     assert f"{release or CHECKOUT}/corolistener/" in loaded
 
@@ -68,5 +68,7 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
         n1.cli("node", "edit", "3", "--priority", "1")  # a new master changes the file of old members
         n1.power_off()
         made.runs_on("web", n2, n3)  # an old master continues the ledger of a new one
+        for node in (n3, n2):  # the final audit uses this version's commands, which need this version's daemon
+            switch(made, node, None)
         for code in ("disallowed", "bad-message"):
             assert not [line for node in made.cluster.nodes for line in noted(node, code)]
