@@ -43,6 +43,8 @@ class Away:
     since: int
     dead: bool
     known: "set[Daemon]" = field(default_factory=set)
+    ring: tuple[NodeId, ...] = ()
+    """The nodes that were in the same ring when the outage began."""
 
 
 @dataclass(slots=True)
@@ -69,6 +71,9 @@ class ServiceChecker:
         self.world = world
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
+        self.acting: set[NodeId] = set()
+        self.deposed: set[NodeId] = set()
+        """Nodes that have lost mastership while their daemon was running."""
         self.excused: set[NodeId] = set()
         """Nodes whose service has not stopped since it was first allowed to run beside another node's service."""
         """For each node, the daemon outage that allows the service to run on this node and on another node at the same time.
@@ -123,13 +128,14 @@ class ServiceChecker:
         """Return whether the service is allowed to run on `node` although it also runs on `other`.
 
         This is allowed if the daemon of `node` failed after `other` had lost contact with `node`. That daemon must still be
-        down, or must have only just recovered.
+        down, or must have only just recovered. It is also allowed if the daemon is down, and no daemon in the ring of `other`
+        remembers `node` as a master. That is a known gap (safety.md, rule 4).
         """
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
         away = self.away.get(node)
         if away is not None:
-            if not together and not self._known(away, other):
+            if self._unforeseeable(node, away, other, together):
                 self.excused.add(node)
             return node in self.excused
         back, timing = self.back.get(node), self.world.options.timing
@@ -140,6 +146,18 @@ class ServiceChecker:
             noticed_ms = max(noticed_ms, self.world.daemons[node].config.timing.lease_ms)
         most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
         return self.world.heap.now - back.since <= most_ms + KILLED_MS
+
+    def _unforeseeable(self, node: NodeId, away: Away, other: NodeId, together: bool) -> bool:
+        """Return whether `other` cannot know that the service on `node` has no daemon to stop it."""
+        apart = not together or other not in away.ring
+        return (apart and not self._known(away, other)) or node not in self._remembered(other)
+
+    def _remembered(self, node: NodeId) -> set[NodeId]:
+        """Return the current and former masters that the daemons in this node's ring know."""
+        corosync = self.world.totem.nodes.get(node)
+        ring = corosync.ring.nodes if corosync is not None else ()
+        there = [daemon for each in {node, *ring} if (daemon := self.world.daemons.get(each)) is not None]
+        return set[NodeId]().union(*(self.masters.get(daemon, set()) for daemon in there))
 
     def _known(self, away: Away, other: NodeId) -> bool:
         """Return whether any daemon in the ring of the node `other` knows of the daemon outage `away`."""
@@ -162,6 +180,9 @@ class ServiceChecker:
     def _keep_account(self, rings: "dict[object, list[Daemon]]") -> None:
         now = self.world.heap.now
         self._track_outages(now)
+        acting = {node for node, daemon in self.world.daemons.items() if daemon.pump.core.state.role.acting}
+        self.deposed |= (self.acting - acting) & self.world.daemons.keys()
+        self.acting = acting
         for ring, daemons in rings.items():
             if self.changed.get(ring, (None, 0))[0] != tuple(map(id, daemons)):
                 self.changed[ring] = tuple(map(id, daemons)), now
@@ -187,9 +208,10 @@ class ServiceChecker:
                 if machine.frozen:
                     self.back[node] = Back(now, dead=False, stood=True)
             elif (away := self.away.get(node)) is None:
-                self.away[node] = Away(now, daemon is None)
+                corosync = self.world.totem.nodes.get(node)
+                self.away[node] = Away(now, daemon is None, ring=corosync.ring.nodes if corosync is not None else ())
             elif daemon is None and not away.dead:
-                self.away[node] = Away(now, dead=True, known=away.known)
+                self.away[node] = Away(now, dead=True, known=away.known, ring=away.ring)
 
     def _who_knows(self, rings: "dict[object, list[Daemon]]") -> None:
         """Record which daemons are aware of each daemon outage, and which masters each daemon has seen."""
@@ -260,11 +282,10 @@ class ServiceChecker:
         """Check that a master swaps node priorities in corosync.conf only after a takeover from another master."""
         if not isinstance(action, PrepareConfig) or not isinstance(action.change, SetPriorities):
             return None
-        corosync = self.world.totem.nodes.get(node)
-        ring = corosync.ring.nodes if corosync is not None else ()
-        there = [daemon for each in {node, *ring} if (daemon := self.world.daemons.get(each)) is not None]
-        seen = set[NodeId]().union(*(self.masters.get(daemon, set()) for daemon in there))
-        return None if seen - {node} else f"node {node} swaps priorities, although no other node was master before"
+        again = node in self.deposed  # only the first election after a start must not swap
+        if again or self._remembered(node) - {node}:
+            return None
+        return f"node {node} swaps priorities, although no other node was master before"
 
     # Ability to be master
 

@@ -75,6 +75,9 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     alone = set(s.group.ring_nodes) - set(s.group.here) - set(s.group.pending)
     silent = (s.holders.absent | s.holders.unattended) - set(formed.peers)
     s.holders.unattended = set(formed.unattended) | (((known & alone) | silent) & set(s.holders.possible))
+    uninformed = (formed.peers.keys() - formed.remembering) | formed.left_behind
+    if uninformed and (known & alone & s.holders.possible.keys()) - formed.unattended:
+        s.out.hello = True  # these members missed the earlier views, and one of them may be master: tell them
     s.holders.absent.clear()
     s.holders.doubted &= set(s.holders.possible)
     s.holders.remembering = formed.remembering
