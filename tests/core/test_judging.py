@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from test_invariants import GONE, ME, NOW, OTHER, ROW, acting
 
-from corolistener.core.fencing import agents
+from corolistener.core.fencing import agents, proofs
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.ledger import replication
 from corolistener.core.model.config import CloudAddress, ProofKind
@@ -37,6 +37,17 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
     agents._judge(s, GONE, attempt, Instant(NOW + 1))
     assert list(s.fencing.evidence[GONE]) == [ProofKind.AGENT]
     assert s.fencing.attempts == {}
+
+
+def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> None:
+    s = acting().state
+    s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5000, 2000),)))
+    s.fencing.request(GONE)
+    s.fencing.gone[GONE] = NOW
+    s.fencing.observed(Proven(GONE, "boot-3", ProofKind.AGENT))
+    assert [each.node for each in proofs.new_proofs(s, NOW)] == [GONE]
+    s.group.ring_nodes = s.group.members = (ME, OTHER, GONE)
+    assert proofs.new_proofs(s, NOW) == ()
 
 
 @pytest.mark.parametrize(
