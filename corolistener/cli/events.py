@@ -2,12 +2,10 @@
 
 import argparse
 import json
-import re
 import time
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
 
-from corolistener.cli import ask, vm_words
+from corolistener.cli import ask, times, vm_words
 from corolistener.cli.stores import Stores
 from corolistener.cli.verbs import Parser, complain, nearest
 from corolistener.daemon.catalogue import CATALOGUE
@@ -25,15 +23,12 @@ OVERLAP = 1000
 If several nodes write to one database, an event with a lower id can appear later than an event with a higher id.
 """
 FOLLOW_S = 1.0
-TIME = "a time in UTC such as 2026-01-31T17:30, or a time before now: 90s, 10m, 2h, 7d"
-AGO = re.compile(r"([0-9]{1,9})([smhd])")
-UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 def arguments(parser: Parser) -> None:
     """Add the options --since, --until, --vm, --node, --code, --details, --json, and either --follow or --all."""
-    parser.add_argument("--since", metavar="TIME", type=moment, help=f"events since this time: {TIME}")
-    parser.add_argument("--until", metavar="TIME", type=moment, help="events before this time")
+    times.option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.moment)
+    times.option(parser, "--until", "events before this time", times.moment)
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
     parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
@@ -42,18 +37,6 @@ def arguments(parser: Parser) -> None:
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--follow", action="store_true", help="show new events as they occur, until Ctrl-C")
     which.add_argument("--all", action="store_true", help="also query the other nodes, and show all events sorted by time")
-
-
-def moment(text: str) -> datetime:
-    """Parse a TIME argument: an ISO 8601 time (UTC by default), or a time before now such as `10m`."""
-    try:
-        if ago := AGO.fullmatch(text):
-            return datetime.now(UTC) - timedelta(**{UNITS[ago[2]]: int(ago[1])})
-        found = datetime.fromisoformat(text)
-        return found.astimezone(UTC) if found.tzinfo else found.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
-        why = f"expected a time such as 2026-01-31T17:30 (UTC), or 90s, 10m, 2h, 7d ago, found {text!r}"
-        raise argparse.ArgumentTypeError(why) from None
 
 
 def code(text: str) -> str:

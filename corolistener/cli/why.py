@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from corolistener.cli import ask, events, render, vm_words, why_past
+from corolistener.cli import ask, render, times, vm_words, why_past
 from corolistener.cli.history_words import when
 from corolistener.cli.stores import Stores
 from corolistener.cli.verbs import Parser
@@ -40,13 +40,11 @@ def arguments(parser: Parser) -> None:
     about.add_parser("vm", help="why a VM is on its node, and where it would move").add_argument("name", metavar="NAME")
     about.add_parser("node", help="why a node gets no VMs or cannot be master").add_argument("name", metavar="NODE")
     for each in about.choices.values():
-        each.add_argument(
-            "--at", metavar="TIME", type=_past, help=f"explain a past state, from the event history: {events.TIME}"
-        )
+        times.option(each, "--at", f"explain a past state from the event history, at a time such as {times.EXAMPLES}", _past)
 
 
 def _past(text: str) -> datetime:
-    found = events.moment(text)
+    found = times.moment(text)
     if found > datetime.now(UTC):
         raise argparse.ArgumentTypeError(f"{text} is in the future: it is {when(datetime.now(UTC))} now, and times are in UTC")
     return found

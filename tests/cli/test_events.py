@@ -99,7 +99,7 @@ def test_follow_shows_what_comes(root: Path, store: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "status", "why"),
     [
-        ("--since yesterday", 2, "expected a time such as 2026-01-31T17:30 (UTC), or 90s, 10m, 2h, 7d ago, found 'yesterday'"),
+        ("--since lately", 2, "expected a time such as 2026-01-31T17:30, 17:30, today (all in UTC), 1h30m or"),
         ("--code vm-place", 2, "unknown code 'vm-place'; did you mean 'vm-placed'?"),
         ("--node nowhere", 1, "there is no node 'nowhere'; there are"),
     ],
