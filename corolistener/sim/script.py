@@ -71,9 +71,10 @@ class Story:
 def parse(text: str, path: str = "story") -> Story:
     """Parse a story. Raises ConfigError with path and line if the opening comment or the commands are missing."""
     lines = text.splitlines()
-    first = next((number for number, line in enumerate(lines) if not line.startswith("#")), len(lines))
-    if not first:
-        raise ConfigError(path, 1, "a story begins with its reason: lines with #", lines[0][:60] if lines else "")
+    start = next((number for number, line in enumerate(lines) if line.strip()), 0)
+    first = next((number for number, line in enumerate(lines[start:], start) if not line.startswith("#")), len(lines))
+    if first == start:
+        raise ConfigError(path, start + 1, "a story begins with its reason: lines with #", lines[start][:60] if lines else "")
     blocks: list[Block] = []
     fresh = True
     for number, line in enumerate(lines[first:], first + 1):
@@ -90,7 +91,7 @@ def parse(text: str, path: str = "story") -> Story:
             (blocks[-1].output if blocks[-1].expects else blocks[-1].commands).append(line)
     if not blocks:
         raise ConfigError(path, len(lines), "nothing happens in this story: no commands follow its reason")
-    return Story(lines[:first], blocks)
+    return Story(lines[start:first], blocks)
 
 
 def told(story: Story) -> str:
