@@ -71,7 +71,7 @@ def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | 
     text = _with_values(Path(shipped("conf/corolistener.toml")).read_text(encoding="utf-8"), values).encode()
     if not path.exists():
         return text
-    if values and path.read_bytes() != text:
+    if values and (path.stat().st_size != len(text) or path.read_bytes() != text):
         options = ", ".join(f"[{table}] {key}" for table, key in values)
         raise RequestRefused("exists", f"{path} already exists and is not overwritten: set {options} there, or move it away")
     return None

@@ -14,11 +14,11 @@ import msgspec
 
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.settings import PATH, Paths, Settings
-from corolistener.effects import trust
+from corolistener.effects import text_files, trust
 from corolistener.errors import ConfigError
 
 NAME = "last-good-settings.json"
-SAID = re.compile(r"^\s*(state|run)\s*=\s*[\"'](/[^\"'\n]+)[\"']?", re.MULTILINE)
+SAID = re.compile(r"^[ \t]*+(state|run)\s*+=\s*+[\"'](/[^\"'\n]+)[\"']?", re.MULTILINE)
 MOST = 1 << 20
 
 
@@ -95,7 +95,9 @@ def _kept(path: str | None) -> Settings | None:
 def _said(path: str | None) -> dict[str, str]:
     """Extract the state and run directories from a settings file, even if the file is invalid."""
     try:
-        with open(path or PATH, encoding="utf-8", errors="replace") as file:
-            return dict(SAID.findall(file.read(MOST)))
+        if not Path(path or PATH).is_file():  # opening a named pipe would hang
+            return {}
+        with open(path or PATH, "rb") as file:
+            return dict(SAID.findall(text_files.decode(file.read(MOST), file.name, "replace")))
     except OSError:
         return {}
