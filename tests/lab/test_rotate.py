@@ -1,6 +1,6 @@
 """New keys for a running ring. test_install_vms.py has a whole `config keygen --rotate` under VMs."""
 
-import os
+import secrets
 
 from lab.cluster import daemon_argv, wait_for
 from lab.conftest import MakeCluster
@@ -46,7 +46,7 @@ def test_the_ring_survives_every_new_key(make_cluster: MakeCluster) -> None:
     settled(cluster, master)
     plain, ring = master.corosync_conf, master.membership()
     for version in range(2, 14):
-        key, path = os.urandom(256), f"{AUTHKEY}.{version}"
+        key, path = secrets.token_bytes(256), f"{AUTHKEY}.{version}"
         for node in cluster.nodes:
             node.path(put(node, key, path)).chmod(0o600)
         text = plain.replace("config_version: 1", f"config_version: {version}\n\tsecauth: on\n\tkeyfile: {path}")

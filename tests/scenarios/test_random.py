@@ -8,6 +8,8 @@ the cluster must settle. `scripts/sim` plays many seeds; `corolistener simulate 
 
 import os
 
+import pytest
+
 from .runs import passes
 
 ALWAYS = (*range(60), 600088, 600181, 2980212322)
@@ -19,6 +21,7 @@ def test_always() -> None:
         passes(seed)
 
 
+@pytest.mark.long
 def test_fresh() -> None:
     """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
     first = int.from_bytes(os.urandom(4), "big")

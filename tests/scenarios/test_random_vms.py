@@ -3,6 +3,8 @@
 import os
 from dataclasses import replace
 
+import pytest
+
 from corolistener.sim.seeds import draw, play
 
 from .runs import passes
@@ -32,6 +34,7 @@ def test_a_careless_manager_relocates() -> None:
         assert violation is None, plan.story(violation)
 
 
+@pytest.mark.long
 def test_fresh() -> None:
     """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
     first = int.from_bytes(os.urandom(4), "big")

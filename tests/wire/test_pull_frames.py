@@ -111,7 +111,7 @@ def test_settings_are_sent_to_who_asks_and_not_in_clear() -> None:
         assert pull.verified(answer, secret, greeting, asked)[0] == FILE
         with pytest.raises(PeerError):
             pull.settings_in(answer, b"x" * 32, greeting, asked)
-        changed = msgspec.structs.replace(answer, settings=answer.settings[:-1] + b"?")
+        changed = msgspec.structs.replace(answer, settings=answer.settings[:-1] + bytes([answer.settings[-1] ^ 1]))
         with pytest.raises(PeerError, match="the settings were not sent with our key"):
             pull.settings_in(changed, secret, greeting, asked)
 
