@@ -311,7 +311,7 @@ class Qemu(Libvirt):
         super().__init__(f"qemu:///system?socket={socket}", SHARED, **options)
 
     def text(self, name: str) -> str:
-        return domain_xml(name, arguments=self.options)
+        return domain_xml(name, kvm=False, arguments=self.options)
 
     def vm(self, word: str) -> Vm:
         vm = super().vm(word)

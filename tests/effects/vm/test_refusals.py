@@ -14,9 +14,8 @@ from corolistener.effects.vm import files
 
 from .stages import RUNNING, SUSPENDED, Qemu, eventually, migration, opened, running
 
-CPU = "<cpu mode='custom' match='exact'><model fallback='forbid'>qemu64</model><feature name='{}' policy='require'/></cpu>"
-RARE_FEATURE = "avx512er"
-"""Only Xeon Phi processors have this feature. A common feature would make the result depend on the machine."""
+CPU = "<cpu check='partial'><model fallback='forbid'>qemu64</model><feature name='ia64' policy='require'/></cpu>"
+"""No x86-64 processor has this feature, and QEMU does not emulate it. With `check`, libvirt compares it without KVM too."""
 
 
 def watched(stage: Qemu, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,7 +40,7 @@ def changed(stage: Qemu, word: str, old: str, new: str) -> Vm:
     ("old", "new", "why"),
     [
         ("machine='pc'", "machine='pc-q35-99.9'", "machine type 'pc-q35-99.9'"),
-        ("type='qemu'", "type='kvm'", RARE_FEATURE),
+        ("<features>", f"{CPU}<features>", "required features: ia64"),
         ("</devices>", "<rng model='virtio'><backend model='nothing'/></rng></devices>", "nothing"),
     ],
     ids=["machine", "cpu", "definition"],
@@ -50,11 +49,6 @@ def test_a_start_that_no_retry_can_help_is_refused_for_good(qemu: Qemu, old: str
     async def story() -> None:
         async with opened(qemu):
             vm = changed(qemu, "alien", old, new)
-            if "kvm" in new:
-                text = (
-                    qemu.shelf[vm.name, vm.definition].decode().replace("<features>", CPU.format(RARE_FEATURE) + "<features>")
-                )
-                qemu.shelf[vm.name, vm.definition] = text.encode()
             outcome = await qemu.start(vm)
             assert outcome.result is Result.REFUSED, outcome
             assert why in outcome.why
