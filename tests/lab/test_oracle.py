@@ -302,6 +302,8 @@ DEADLY = """
 totem { config_version: x|totem { config_version:|totem { config_version: 18446744073709551616
 resources { system { poll_period: x|resources { process { deep { poll_period: x
 resources { system { memory_used { poll_period: x|resources { process { memory_used { poll_period:
+"""
+UNDEFINED = """
 logging { logger_subsys { deep { subsys: x|logging { logging_daemon { deep { name: x
 """
 
@@ -324,6 +326,15 @@ def test_what_kills_corosync_is_refused(oracle: Oracle, words: str) -> None:
     said = oracle.ask(nested(words))
     assert said.died, said.words
     assert refused_line(nested(words))[0]
+
+
+@pytest.mark.parametrize("words", UNDEFINED.strip().split("|"))
+def test_what_corrupts_corosyncs_memory_is_refused(oracle: Oracle, words: str) -> None:
+    """corosync's parser does not refuse these files. Whether corosync then crashes depends on the layout of its heap."""
+    said, (line, why) = oracle.ask(nested(words)), refused_line(nested(words))
+    assert said.line == 0, said.words
+    assert line == 3
+    assert "does not survive" in why
 
 
 def test_the_seed_needs_a_version_and_is_taken_with_one(oracle: Oracle) -> None:
