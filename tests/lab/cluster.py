@@ -81,8 +81,6 @@ class Cluster:
         self.conf, self.timers, self.settings = conf, timers, dict(settings or {})
         self.hypervisor, self.storage = hypervisor, vms.Storage(self.directory / "shared")
         self.vm_witnesses: list[VmWitness] = []
-        self.logged_at = 0.0
-        """When the logs will have caught up with the last status, on time.monotonic()."""
         self.bridge = Init()
         self.stations: list[Machine] = []
         self.key = secrets.token_hex(32)

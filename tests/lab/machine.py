@@ -115,6 +115,23 @@ def stat(pid: int) -> tuple[str, int] | None:
     return fields[0], int(fields[19])
 
 
+def asleep(pid: int) -> bool:
+    """Return whether there was a moment during this call at which no thread of the process could run or waited for a disk.
+
+    The threads are read one after the other. So they are read twice, and none may have been scheduled in between.
+    """
+
+    def threads() -> list[list[str]]:
+        texts = (path.read_text() for path in sorted(Path(f"/proc/{pid}/task").glob("*/status")))
+        return [re.findall(r"^(?:State|\w+_ctxt_switches):\s+(\w+)", text, re.MULTILINE) for text in texts]
+
+    try:
+        first = threads()
+        return all(state not in "RD" for state, *_ in first) and threads() == first
+    except OSError:  # a thread has just ended
+        return False
+
+
 def tell(pid: int, number: int) -> None:
     """Send a signal to a process, which may already have ended."""
     with contextlib.suppress(ProcessLookupError):

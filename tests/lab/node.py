@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from lab import texts
 from lab.hypervisor import Hypervisor
-from lab.machine import CHECKOUT, LIMIT_S, Machine
+from lab.machine import CHECKOUT, LIMIT_S, Machine, asleep, poll
 from lab.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -23,6 +23,8 @@ CHECKS_MOST, SILENT = 6, "no answer within a second"
 FAVOUR = ("sh", "-c", "{ echo -15 >/proc/self/autogroup; } 2>/dev/null")
 """Gives a unit a larger share of the processors. A daemon must start within the lab's short deadlines for restarts and the
 watchdog, while the nodes of other tests keep this machine busy."""
+NOTES_S = 0.01
+"""The daemon's timer for log lines (daemon/node.py). Not imported, because scripts/lab runs without corolistener's packages."""
 LOCKS = (".lock.vmmgr.service", ".lock.vmmgr.relocated")
 
 
@@ -241,8 +243,14 @@ class Node(Machine):
         return [(int(line.split()[0]), line.split()[1]) for line in lines]
 
     def log_text(self) -> str:
-        """Return the text of the daemon's log file."""
-        time.sleep(max(0.0, self.cluster.logged_at - time.monotonic()))
+        """Return the text of the daemon's log file, with the lines about everything that the daemon did before this call.
+
+        A line waits for a timer of NOTES_S, and then for the thread that writes it. When that timer is due, some thread of the
+        daemon can run until the line is in the file.
+        """
+        if (pid := self.pid("daemon")) is not None:
+            time.sleep(2 * NOTES_S)
+            poll(lambda: asleep(pid), LIMIT_S, 0.003)
         path = self.path("/var/log/corolistener.log")
         return path.read_text(errors="replace") if path.exists() else ""
 

@@ -1,7 +1,6 @@
 """Checks that the lab's tests share: which node is master, what each node holds, and whether the whole cluster is correct."""
 
 import re
-import time
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -21,8 +20,6 @@ QUICK = {"token": 1500, "coefficient": 0}
 FENCING = {"fencing": {"heartbeat_ms": 200, "grace_ms": 1000, "restart_ms": 3000}}
 PATIENT = {"restart_ms": 60_000, "watchdog_timeout_ms": 90_000}
 """Fencing times for tests that restart a daemon: the next process is in time even on a loaded machine."""
-LOG_DELAY_S = 0.2
-"""A thread writes the log, so the log may lag behind the status. Logs are not read for this long after a status."""
 LOCKS = {".lock.vmmgr.service", ".lock.vmmgr.relocated"}
 
 
@@ -36,8 +33,6 @@ def status(node: Node) -> dict[str, Any]:
             return fetch(daemon)
     except (ClientError, RequestRefused):
         return {}
-    finally:
-        node.cluster.logged_at = time.monotonic() + LOG_DELAY_S
 
 
 def holds(node: Node, ip: str = CLOUD_IP) -> tuple[bool, bool, bool]:
