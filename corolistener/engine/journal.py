@@ -6,10 +6,10 @@ state, then one line per event.
 """
 
 import contextlib
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, fields, is_dataclass
-from pathlib import Path
-from typing import Any, NamedTuple, TypeGuard, cast, get_args
+from typing import Any, NamedTuple, cast, get_args
 
 from corolistener.core.machine import Core
 from corolistener.core.protocol.actions import Action
@@ -18,9 +18,12 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.errors import ConfigError
 from corolistener.ids import Instant
-from corolistener.wire import values
+from corolistener.wire import redact, values
 
 HEADER = "corolistener-journal 1"
+ANY_HEADER = re.compile(r"corolistener-journal \d+")
+LINES_MOST = 10_000
+"""The maximum number of lines in a saved journal. The daemon saves at most 1,000 steps."""
 
 
 class Entry(NamedTuple):
@@ -104,34 +107,47 @@ class Journal:
                 yield values.dump_line((entry.now, entry.event, entry.actions), secrets)
 
 
-def load(path: str) -> Segment:
-    """Return a saved journal. Raises ConfigError with file and line if the file is not a valid journal."""
-    try:
-        lines = Path(path).read_text(encoding="utf-8").splitlines()
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise ConfigError(path, 0, f"cannot be read: {reason}") from None
-    if len(lines) < 2 or lines[0] != HEADER:
+class Saved(NamedTuple):
+    """A saved journal of any release, as packed data (wire.values). Each step is [time, event, actions]."""
+
+    header: str
+    state: Any
+    steps: list[Any]
+
+
+def parse(text: str, path: str) -> Saved:
+    """Return the journal in `text`, without using the core's types. Raises ConfigError with file and line."""
+    lines = text.strip().split("\n", LINES_MOST)
+    if len(lines) < 2 or not ANY_HEADER.fullmatch(lines[0].strip()):
         raise ConfigError(path, 1, f"not a journal: the first line is not {HEADER!r}")
-    state = values.load_line(lines[1], path, 2)
-    if not isinstance(state, State):
+    if len(lines) > LINES_MOST:
+        raise ConfigError(path, 0, f"more than {LINES_MOST} lines: too large for a journal")
+    saved = Saved(lines[0].strip(), values.load_line(lines[1], path, 2), [])
+    if not _is_named(saved.state):
         raise ConfigError(path, 2, "not a journal: no state of a core")
-    segment = Segment(state)
-    for number, text in enumerate(lines[2:], 3):
-        entry = values.load_line(text, path, number)
-        if not _is_step(entry):
-            raise ConfigError(path, number, "not a journal: no step", text[:60])
-        segment.entries.append(Entry(*entry))
-    return segment
+    for number, line in enumerate(lines[2:], 3):
+        match step := values.load_line(line, path, number):
+            case [int(), event, list(actions)] if all(map(_is_named, (event, *actions))):
+                saved.steps.append(step)
+            case _:
+                raise ConfigError(path, number, "not a journal: no step", redact.text(line[:60]))
+    return saved
 
 
-def _is_step(entry: object) -> TypeGuard[tuple[Instant, Event, tuple[Action, ...]]]:
-    match entry:
-        case (int(), event, tuple(actions)):
-            return isinstance(event, get_args(Event)) and all(isinstance(action, get_args(Action)) for action in actions)
-        case _:
-            pass
-    return False
+def _is_named(data: object) -> bool:
+    return isinstance(data, dict) and isinstance(data.get("!"), str)
+
+
+def restore(saved: Saved) -> Segment | None:
+    """Return the journal as values of the core, or None if its types and fields are not exactly those of this release."""
+    try:
+        segment = Segment(values.unpack(saved.state), [Entry(*values.unpack(step)) for step in saved.steps])
+        Core(segment.state.config)
+    except Exception:  # noqa: BLE001 - the constructors run on the values of another release, and can raise anything
+        return None
+    events, actions = get_args(Event), get_args(Action)
+    known = all(isinstance(e.event, events) and all(isinstance(a, actions) for a in e.actions) for e in segment.entries)
+    return segment if known and saved.header == HEADER and isinstance(segment.state, State) else None
 
 
 def replay(segment: Segment) -> Iterator[tuple[Entry, tuple[Action, ...]]]:

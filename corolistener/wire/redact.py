@@ -14,11 +14,12 @@ CONF = re.compile(rb"^\s*(?:#[^\n]*\n\s*)*(?:totem|nodelist|quorum|logging|syste
 """Matches the beginning of a corosync.conf. No other data in the core matches this pattern."""
 PLAIN = re.compile(rb"[^<>]*")
 SECRET = re.compile(
-    r"""(?ix) (?<![a-z])
-    ( (?: [a-z_-]*pass(?:wd|word|phrase)? | pwd | [a-z_-]*secret | (?:api|auth|private|secret|shared)[_-]?key | (?:join[_ -]?)?token )
+    r"""(?ix)
+    ( (?: pass(?:wd|word|phrase)? | secret
+        | (?<![a-z]) (?: pwd | (?:api|auth|private|secret|shared)[_-]?key | (?:join[_ -]?)?token ) )
       ["']? \s* [=:] \s* )
     (?: " ((?:[^"\\]|\\.)*) | ' ((?:[^'\\]|\\.)*) | (\S+) )
-    """  # noqa: E501
+    """
 )
 """Matches a keyword and the secret that follows the keyword. The secret either ends at a space or is in quotes. The closing
 quote is optional."""

@@ -1,6 +1,7 @@
 """Encodes the core's values and state as JSON for journals, and decodes them. Each value carries the name of its type.
 
-Use this module only for files that this program has written. Type names are looked up only among the core's own types.
+Packed data can be read and shown whichever release wrote it. Only `unpack` needs the names of this release, and looks them up
+only among the core's own types.
 """
 
 import base64
@@ -17,6 +18,8 @@ from typing import Any
 from corolistener import core
 from corolistener.errors import ConfigError
 from corolistener.wire import redact
+
+DEPTH_MOST = 64
 
 
 @cache
@@ -36,8 +39,11 @@ def modules() -> Iterator[ModuleType]:
         yield importlib.import_module(each.name)
 
 
-def pack(value: Any) -> Any:
-    """Convert any value of the core to plain JSON data. Raises TypeError for other values."""
+def pack(value: Any, brief: bool = False) -> Any:
+    """Convert any value of the core to plain JSON data. Raises TypeError for other values.
+
+    If `brief` is True, fields with default values are omitted. Such data can be shown, but not unpacked.
+    """
     match value:
         case Enum():
             return {"!": type(value).__name__, "v": value.value}
@@ -46,19 +52,23 @@ def pack(value: Any) -> Any:
         case bytes():
             return {"!": "bytes", "v": base64.b64encode(value).decode()}
         case tuple():
-            return [pack(each) for each in value]
+            return [pack(each, brief) for each in value]
         case list():
-            return {"!": "list", "v": [pack(each) for each in value]}
+            return {"!": "list", "v": [pack(each, brief) for each in value]}
         case set() | frozenset():
-            return {"!": type(value).__name__, "v": [pack(each) for each in sorted(value)]}
+            return {"!": type(value).__name__, "v": [pack(each, brief) for each in sorted(value)]}
         case dict():
-            return {"!": "dict", "v": [[pack(key), pack(each)] for key, each in value.items()]}
+            return {"!": "dict", "v": [[pack(key, brief), pack(each, brief)] for key, each in value.items()]}
         case _:
             pass
     if not dataclasses.is_dataclass(value) or isinstance(value, type):
         raise TypeError(f"{type(value).__name__} is not a value of the core")
-    fields = {field.name: pack(getattr(value, field.name)) for field in dataclasses.fields(value)}
-    return {"!": type(value).__name__, **fields}
+    return {"!": type(value).__name__, **_fields(value, brief)}
+
+
+def _fields(value: Any, brief: bool) -> dict[str, Any]:
+    fields = ((field, getattr(value, field.name)) for field in dataclasses.fields(value))
+    return {field.name: pack(each, brief) for field, each in fields if not brief or each != field.default}
 
 
 def unpack(data: Any) -> Any:
@@ -86,6 +96,8 @@ def unpack(data: Any) -> Any:
         raise ValueError(f"{name!r} is not a type of the core")
     if issubclass(found, Enum):
         return found(data["v"])
+    if other := data.keys() ^ {"!", *(field.name for field in dataclasses.fields(found))}:
+        raise ValueError(f"{name} has other fields: {', '.join(sorted(other))}")  # a default would be a guess
     return found(**{key: unpack(each) for key, each in data.items() if key != "!"})
 
 
@@ -96,8 +108,25 @@ def dump_line(value: Any, secrets: bool = True) -> str:
 
 
 def load_line(text: str, path: str, line: int) -> Any:
-    """Decode the value in one line of a journal. Raises ConfigError with the file name and the line number."""
+    """Return the packed value in one line of a journal. Its names need not exist in this version of the core.
+
+    Raises ConfigError with the file name and the line number.
+    """
     try:
-        return unpack(json.loads(text))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
-        raise ConfigError(path, line, f"not a line of a journal: {error}", text[:60]) from None
+        data = json.loads(text)
+        _check(data, DEPTH_MOST)
+    except RecursionError:
+        raise ConfigError(path, line, f"not a line of a journal: nested more than {DEPTH_MOST} levels deep") from None
+    except (ValueError, TypeError) as error:
+        raise ConfigError(path, line, f"not a line of a journal: {error}", redact.text(text[:60])) from None
+    return data
+
+
+def _check(data: Any, depth: int) -> None:
+    if not depth:
+        raise RecursionError
+    if isinstance(data, dict) and data.get("!") == "bytes":
+        base64.b64decode(data.get("v", 0))
+    for each in data.values() if isinstance(data, dict) else data if isinstance(data, list) else ():
+        if isinstance(each, (dict, list)):
+            _check(each, depth - 1)

@@ -37,6 +37,12 @@ def lived() -> World:
     return _lived(100_000)
 
 
+def _load(path: str) -> journal.Segment:
+    segment = journal.restore(journal.parse(Path(path).read_text(errors="replace"), path))
+    assert segment is not None
+    return segment
+
+
 def _save(path: Path, kept: Journal) -> str:
     path.write_text("".join(line + "\n" for line in kept.lines()), encoding="utf-8")
     return str(path)
@@ -44,7 +50,7 @@ def _save(path: Path, kept: Journal) -> str:
 
 @pytest.mark.parametrize("node", [2, 3])
 def test_saved_and_loaded_it_replays_equal(lived: World, tmp_path: Path, node: int) -> None:
-    segment = journal.load(_save(tmp_path / "journal", lived.daemons[NodeId(node)].pump.journal))
+    segment = _load(_save(tmp_path / "journal", lived.daemons[NodeId(node)].pump.journal))
     assert len(segment.entries) > 100
     assert sum(len(entry.actions) for entry in segment.entries) > 50
     for entry, now in journal.replay(segment):
@@ -54,7 +60,7 @@ def test_saved_and_loaded_it_replays_equal(lived: World, tmp_path: Path, node: i
 @pytest.mark.parametrize("most", [1, 2, 7, 50])
 def test_it_can_begin_anywhere(tmp_path: Path, most: int) -> None:
     kept = _lived(most).daemons[NodeId(2)].pump.journal
-    segment = journal.load(_save(tmp_path / "journal", kept))
+    segment = _load(_save(tmp_path / "journal", kept))
     assert most <= len(segment.entries) < 2 * most + 1
     for entry, now in journal.replay(segment):
         assert now == entry.actions
@@ -66,7 +72,7 @@ def test_it_can_be_cut_at_any_line(lived: World, tmp_path: Path) -> None:
     lines = path.read_text().splitlines(keepends=True)
     for length in range(2, len(lines), 37):
         path.write_text("".join(lines[:length]))
-        segment = journal.load(str(path))
+        segment = _load(str(path))
         assert len(segment.entries) == length - 2
         assert all(now == entry.actions for entry, now in journal.replay(segment))
 
@@ -77,7 +83,7 @@ def test_a_line_cut_in_the_middle_is_named(lived: World, tmp_path: Path) -> None
     lines = path.read_text().splitlines()
     path.write_text("\n".join([*lines[:5], lines[5][: len(lines[5]) // 2]]))
     with pytest.raises(ConfigError) as refused:
-        journal.load(str(path))
+        _load(str(path))
     assert refused.value.line == 6
 
 
@@ -87,13 +93,13 @@ def test_a_replay_that_differs_shows(lived: World, tmp_path: Path) -> None:
     text = path.read_text()
     assert '"v":"elected"' in text
     path.write_text(text.replace('"v":"elected"', '"v":"retried"', 1))
-    assert any(now != entry.actions for entry, now in journal.replay(journal.load(str(path))))
+    assert any(now != entry.actions for entry, now in journal.replay(_load(str(path))))
 
 
 def test_a_step_that_raises_shows_the_bug_and_ends_the_replay(
     lived: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    segment = journal.load(_save(tmp_path / "journal", lived.daemons[NodeId(2)].pump.journal))
+    segment = _load(_save(tmp_path / "journal", lived.daemons[NodeId(2)].pump.journal))
     calls = iter([None] * 20)
 
     def breaks(*_: object) -> None:
@@ -114,24 +120,18 @@ def test_a_step_that_raises_shows_the_bug_and_ends_the_replay(
         (b"something else\n{}\n", 1),
         (b"corolistener-journal 1\n[1,2]\n", 2),
         (b"corolistener-journal 1\n{}\n", 2),
-        (b'corolistener-journal 1\n{"!":"State"}\n', 2),
         (b"corolistener-journal 1\nnot json\n", 2),
         (b"corolistener-journal 1\n" + b"[" * 100_000 + b"\n", 2),
-        (b"\xff\xfe\n", 0),
+        (b"\xff\xfe\n", 1),
     ],
 )
 def test_alien_files_are_refused_with_the_line(tmp_path: Path, content: bytes, line: int) -> None:
     path = tmp_path / "journal"
     path.write_bytes(content)
     with pytest.raises(ConfigError) as refused:
-        journal.load(str(path))
+        _load(str(path))
     assert refused.value.line == line
     assert str(path) in str(refused.value)
-
-
-def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="No such file"):
-        journal.load(str(tmp_path / "none"))
 
 
 @pytest.mark.parametrize("step", ["[1,2]", "[1,2,3]", '["a","b","c"]', "{}", '[1,{"!":"TimePassed"},{"!":"TimePassed"}]'])
@@ -141,7 +141,7 @@ def test_a_line_that_is_no_step_is_refused(lived: World, tmp_path: Path, step: s
     lines = path.read_text().splitlines()
     path.write_text("\n".join([*lines[:2], step]))
     with pytest.raises(ConfigError) as refused:
-        journal.load(str(path))
+        _load(str(path))
     assert refused.value.line == 3
 
 
@@ -156,7 +156,7 @@ def test_what_is_saved_has_no_definition_in_it_and_replays_all_the_same(tmp_path
     assert base64.b64encode(text).decode() in whole
     assert base64.b64encode(text).decode() not in saved
     assert base64.b64encode(b"*" * len(text)).decode() in saved
-    segment = journal.load(_save(tmp_path / "journal", kept))
+    segment = _load(_save(tmp_path / "journal", kept))
     assert len(segment.entries) == len(whole.splitlines()) - 2
     for entry, now in journal.replay(segment):
         assert now == entry.actions

@@ -21,7 +21,7 @@ from corolistener.wire import values
 
 
 def _roundtrip(value: Any) -> Any:
-    return values.load_line(values.dump_line(value), "journal", 1)
+    return values.unpack(values.load_line(values.dump_line(value), "journal", 1))
 
 
 def _vocabulary() -> list[type[Any]]:
@@ -120,5 +120,5 @@ def test_what_is_no_value_of_the_core_is_not_packed(value: Any) -> None:
 
 def test_nothing_but_the_cores_own_types_is_built() -> None:
     for name in ("Path", "os.system", "Any", "object", "Core"):
-        with pytest.raises(ConfigError):
-            values.load_line(json.dumps({"!": name, "v": "x"}), "journal", 1)
+        with pytest.raises(ValueError, match="not a type of the core"):
+            values.unpack({"!": name, "v": "x"})
