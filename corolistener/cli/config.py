@@ -214,11 +214,11 @@ def join_token(args: argparse.Namespace) -> str:
         text = ""
     if not text.strip():
         raise RequestRefused("bad-request", "there is no token on standard input")
-    return text.strip()
+    return text.lstrip("\ufeff").strip()
 
 
 def _token_in(path: Path) -> str:
-    from corolistener.effects import files
+    from corolistener.effects import files, text_files
 
     try:
         data, look = files.read(path, TOKEN_MOST)
@@ -227,7 +227,7 @@ def _token_in(path: Path) -> str:
     if look.st_mode & 0o077:
         mend = shlex.join(["chmod", "0600", str(path)])
         raise ConfigError(str(path), 0, f"others may read this token (mode {look.st_mode & 0o7777:04o}): {mend}")
-    return data.decode("ascii", "replace").strip()
+    return text_files.decode(data, str(path), "replace").strip()
 
 
 def _push(args: argparse.Namespace) -> int:
@@ -268,14 +268,6 @@ def _keygen(args: argparse.Namespace) -> int:
 
 def _read(file: str) -> bytes:
     """Read a file named on the command line, or stdin for "-". Raises ConfigError."""
-    try:
-        if file == "-":
-            text = sys.stdin.buffer.read(TEXT_MOST + 1)
-        else:
-            with open(file, "rb") as source:
-                text = source.read(TEXT_MOST + 1)
-    except OSError as error:
-        raise ConfigError(file, 0, error.strerror or str(error)) from None
-    if len(text) > TEXT_MOST:
-        raise ConfigError(file, 0, f"longer than {TEXT_MOST} bytes: too large for a corosync.conf")
-    return text
+    from corolistener.effects import text_files
+
+    return text_files.read(file, TEXT_MOST, "a corosync.conf")

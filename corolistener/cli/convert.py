@@ -4,14 +4,13 @@ It changes nothing and needs no daemon.
 """
 
 import argparse
+import codecs
 import json
-import sys
-from pathlib import Path
 
 from corolistener.cli.place import PATH
 from corolistener.cli.verbs import Parser, complain
 from corolistener.coroconf.cman import convert
-from corolistener.errors import ConfigError
+from corolistener.effects import text_files
 from corolistener.wire.control.arguments import one_line
 
 BYTES_MOST = 1 << 22
@@ -41,12 +40,8 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _read(path: str) -> bytes:
-    try:
-        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
-            text = file.read(BYTES_MOST + 1)
-    except OSError as error:
-        raise ConfigError(path, 0, f"cannot be read: {error.strerror}") from None
-    if len(text) > BYTES_MOST:
-        raise ConfigError(path, 0, f"not a cluster.conf: it has more than {BYTES_MOST} bytes")
-    return text
+def _read(path: str) -> bytes | str:
+    """Return the file's text, or its bytes if only the XML declaration can tell their encoding."""
+    data = text_files.read(path, BYTES_MOST, "a cluster.conf")
+    marked = b"\0" in data[:4] or data.startswith(codecs.BOM_UTF8)  # editors do not update the declaration
+    return text_files.decode(data, path) if marked else data

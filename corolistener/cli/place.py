@@ -3,12 +3,16 @@
 This module avoids the TOML parser, which would take a third of the command's run time.
 """
 
+import posix
+
 from corolistener.errors import ConfigError
 
 PATH = "/etc/corolistener/corolistener.toml"
 RUN_DIRECTORY = "/run/corolistener"
 """Constants copied from daemon/settings and wire/control, because those modules are slow to import. A test checks
 that the copies match."""
+PLAIN_MOST = 1 << 16
+"""The size in bytes up to which a file is searched without the parser."""
 
 
 def run_directory(config: str | None) -> str:
@@ -18,15 +22,19 @@ def run_directory(config: str | None) -> str:
     """
     path = config or PATH
     try:
-        with open(path, encoding="utf-8") as file:
-            text = file.read()
+        look, data = posix.stat(path), b""
+        if look.st_mode >> 12 == 0o10 and look.st_size <= PLAIN_MOST:  # a regular file
+            with open(path, "rb") as file:
+                data = file.read(PLAIN_MOST)
     except FileNotFoundError:
         if config is None:
             return RUN_DIRECTORY
         raise ConfigError(path, 0, "there is no such file") from None
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigError(path, 0, getattr(error, "strerror", None) or str(error)) from None
-    return _plain(text) or _parsed(path, text)
+    except OSError as error:
+        raise ConfigError(path, 0, error.strerror or str(error)) from None
+    text = data.decode("utf-8", "replace")
+    usual = text and not any(each in text for each in "\0\r\ufeff\ufffd")
+    return (usual and _plain(text)) or _parsed(path)
 
 
 def _plain(text: str) -> str:
@@ -49,12 +57,11 @@ def _plain(text: str) -> str:
     return RUN_DIRECTORY
 
 
-def _parsed(path: str, text: str) -> str:
-    import tomllib
+def _parsed(path: str) -> str:
+    from corolistener.daemon import toml_text
+    from corolistener.effects import text_files
 
-    try:
-        paths = tomllib.loads(text).get("paths", {})
-    except (ValueError, RecursionError) as error:  # a very long number raises ValueError, not TOMLDecodeError
-        raise ConfigError(path, 0, f"not TOML: {error}") from None
+    text = text_files.decode(text_files.read(path, toml_text.MOST, "settings"), path)
+    paths = toml_text.parse(text, path).get("paths", {})
     run = paths.get("run", RUN_DIRECTORY) if isinstance(paths, dict) else RUN_DIRECTORY
     return run if isinstance(run, str) else RUN_DIRECTORY

@@ -10,12 +10,12 @@ import json
 import math
 from collections import deque
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 from corolistener.cli.render import REASON
 from corolistener.cli.verbs import EX_USAGE, Parser, complain, exclude, redaction
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.log_codes import Note
+from corolistener.effects import text_files
 from corolistener.errors import ConfigError
 from corolistener.sim import seeds
 from corolistener.sim.heap import collect_seldom
@@ -26,6 +26,7 @@ from corolistener.wire import redact
 
 NODES_LEAST, NODES_MOST = 2, 30
 HOURS_MOST = 24.0
+BYTES_MOST, LINES_MOST, LINE_MOST = 1 << 20, 20_000, 10_000
 WORDS = {
     "HoldAddress": "puts the cloud IP on its device",
     "DropAddress": "takes the cloud IP off its device",
@@ -160,13 +161,19 @@ def worded(what: Note | Answer | TicketedAction | str) -> str | None:
     return f"{WORDS[name]}{lock}{version}{why}"
 
 
+def _read(path: str) -> str:
+    """Return the text of a scenario without trailing blanks. Raises ConfigError."""
+    lines = text_files.decode(text_files.read(path, BYTES_MOST, "a scenario"), path).splitlines()
+    if len(lines) > LINES_MOST:
+        raise ConfigError(path, 0, f"more than {LINES_MOST} lines: too large for a scenario")
+    for number, line in enumerate(lines, 1):
+        if len(line) > LINE_MOST:
+            raise ConfigError(path, number, f"longer than {LINE_MOST} characters: too long for a line of a scenario")
+    return "\n".join(line.rstrip() for line in lines)
+
+
 def _story(path: str, teller: _Text) -> int:
-    try:
-        text = Path(path).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise ConfigError(path, 0, f"cannot be read: {reason}") from None
-    story, player, failed = parse(text, path), Teller(path), 0
+    story, player, failed = parse(_read(path), path), Teller(path), 0
     seen = _Seen(teller)
     for line in story.reason:
         teller.say(line.removeprefix("#").strip())

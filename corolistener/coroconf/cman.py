@@ -6,13 +6,14 @@ user, so nothing is dropped silently.
 
 import itertools
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import NamedTuple
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-from corolistener.coroconf.edit import add_section
+from corolistener.coroconf.edit import add_sections
 from corolistener.coroconf.facts import LINKS
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, decoded, parse
@@ -46,6 +47,16 @@ DURATIONS = (
 )
 """The durations to convert. Each row is (cluster.conf element, attribute, settings table, settings key, minimum, maximum)."""
 FOR_EVER = "-1"
+NODES_MOST, ELEMENTS_MOST, ATTRIBUTES_MOST = 2000, 20_000, 50_000
+DEVICE_MOST = 4096
+"""The maximum number of characters in the attributes of a <fencedevice>. Each node that uses the device gets a copy."""
+CAUSES = (
+    ("[\u2018-\u201f]", 'replace the curly quotes with straight quotes (")'),
+    ("[\udc80-\udcff]", "save the file as UTF-8"),
+    ("\u00a0", "replace the no-break spaces with spaces"),
+    (r"&(?!#?\w+;)", "write & as &amp;"),
+)
+"""Patterns for a line that is not XML, each with the advice for that mistake."""
 
 Values = dict[str, str]
 
@@ -65,6 +76,7 @@ class _Work:
     document: Document
     notes: list[str] = field(default_factory=list)
     read: set[Element] = field(default_factory=set)
+    devices: dict[str | None, Element] = field(default_factory=dict)
 
     def all(self, path: str, parent: Element | None = None) -> list[Element]:
         """Return the elements at `path`, and mark them as converted."""
@@ -76,12 +88,13 @@ class _Work:
         """Return the attributes of the first element at `path`; {} if it does not exist."""
         return next((each.attrib for each in self.all(path, parent)), {})
 
-    def add(self, path: str, values: Mapping[str, str]) -> None:
-        """Add a section to corosync.conf. Keys with empty values are omitted."""
+    def add(self, path: str, *sections: Mapping[str, str]) -> None:
+        """Add sections to corosync.conf. Keys with empty values are omitted."""
         above, _, name = path.rpartition(".")
         parent = self.document.sections(above)[-1] if above else self.document.root
+        entries = ([pair for pair in values.items() if pair[1]] for values in sections)
         try:
-            self.document = add_section(self.document, parent, name, [pair for pair in values.items() if pair[1]])
+            self.document = add_sections(self.document, parent, name, entries)
         except ConfigError as error:
             raise ConfigError(self.path, 0, error.why) from None
 
@@ -93,19 +106,17 @@ class _Work:
         return text and str(int(text))
 
 
-def convert(text: bytes, path: str) -> Converted:
+def convert(text: bytes | str, path: str) -> Converted:
     """Convert the content of a cluster.conf. Raises ConfigError if the content is invalid, or corosync
     would reject the result."""
-    try:
-        root = fromstring(text)
-    except ParseError as error:
-        raise ConfigError(path, error.position[0], f"not XML: {str(error).partition(':')[0]}") from None
-    except (LookupError, ValueError) as error:
-        raise ConfigError(path, 1, f"{error}: save the file as UTF-8") from None
+    root = _parsed(text, path)
     work = _Work(path, root, parse(b""))
     nodes = work.all("clusternodes/clusternode")
     if root.tag != "cluster" or not nodes:
         raise ConfigError(path, 0, "not a cluster.conf: expected <cluster> with <clusternodes> and <clusternode> in it")
+    if len(nodes) > NODES_MOST:
+        raise ConfigError(path, 0, f"{len(nodes)} nodes: at most {NODES_MOST} can be converted")
+    work.devices = {each.get("name"): each for each in reversed(root.findall("fencedevices/fencedevice"))}
     ids = _ids(work, nodes)
     _totem(work)
     links = _links(work, nodes)
@@ -126,10 +137,27 @@ def convert(text: bytes, path: str) -> Converted:
     return Converted(decoded(work.document.to_bytes()), settings, list(notes))
 
 
+def _parsed(text: bytes | str, path: str) -> Element:
+    bare = text.lstrip()  # XML allows nothing before its declaration, but pasted text often begins with an empty line
+    readable = decoded(text) if isinstance(text, bytes) else text
+    if readable.count("<") - readable.count("</") > ELEMENTS_MOST or readable.count("=") > ATTRIBUTES_MOST:
+        raise ConfigError(path, 0, f"too large: at most {ELEMENTS_MOST} elements and {ATTRIBUTES_MOST} attributes")
+    try:
+        return fromstring(bare)
+    except ParseError as error:
+        line = error.position[0] + readable.count("\n", 0, len(text) - len(bare))
+        shown = "".join(readable.split("\n", line)[line - 1 : line])
+        cause = next((f"; {advice}" for pattern, advice in CAUSES if re.search(pattern, shown)), "")
+        raise ConfigError(path, line, f"not XML: {str(error).partition(':')[0]}{cause}") from None
+    except (LookupError, ValueError) as error:
+        raise ConfigError(path, 1, f"{error}: save the file as UTF-8") from None
+
+
 def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
     """Return the id of each node. Nodes without an id get the lowest free ids, as `ccs_tool addnodeids` would assign them."""
     ids = {node: work.number(node.attrib, "nodeid") for node in nodes}
-    free = (str(number) for number in itertools.count(1) if str(number) not in ids.values())
+    taken = set(ids.values())
+    free = (str(number) for number in itertools.count(1) if str(number) not in taken)
     for node in nodes:
         if not all(each.get("name") for each in (node, *node.findall("altname"))):
             raise ConfigError(work.path, 0, "each <clusternode> and each <altname> needs a name")
@@ -185,12 +213,14 @@ def _links(work: _Work, nodes: Sequence[Element]) -> int:
 
 
 def _nodelist(work: _Work, ids: Mapping[Element, str], links: int) -> None:
-    work.add("nodelist", {})
+    sections = []
     for node, number in ids.items():
         names = [each.attrib.pop("name") for each in (node, *node.findall("altname"))]
         addresses = {f"ring{link}_addr": names[link] for link in range(links)}
         votes = work.number(node.attrib, "votes")
-        work.add("nodelist.node", {**addresses, "name": names[0], "nodeid": number, "quorum_votes": votes})
+        sections.append({**addresses, "name": names[0], "nodeid": number, "quorum_votes": votes})
+    work.add("nodelist", {})
+    work.add("nodelist.node", *sections)
 
 
 def _logging(work: _Work) -> None:
@@ -210,8 +240,8 @@ def _logging(work: _Work) -> None:
     if top.get("to_logfile") == "yes":
         top.setdefault("logfile", "/var/log/corosync/corosync.log")  # cman had a default log file, but corosync does not
     work.add("logging", top)
-    for values in subsystems:
-        work.add("logging.logger_subsys", values)
+    if subsystems:
+        work.add("logging.logger_subsys", *subsystems)
 
 
 def _settings(work: _Work) -> Iterator[str]:
@@ -255,9 +285,11 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
 def _call(work: _Work, device: Element) -> Values:
     """Return the options that cman passed to the fence agent: the attributes of <fencedevice> and of the node's <device>."""
     name = device.get("name")
-    shared = next((each for each in work.root.findall("fencedevices/fencedevice") if each.get("name") == name), None)
+    shared = work.devices.get(name)
     if shared is None or not shared.get("agent"):
         raise ConfigError(work.path, 0, f"<device name={name!r}> has no <fencedevice> of this name with an agent")
+    if sum(len(key) + len(value) for key, value in shared.attrib.items()) > DEVICE_MOST:
+        raise ConfigError(work.path, 0, f"<fencedevice name={name!r}> is too large: at most {DEVICE_MOST} characters")
     call = {key: value for key, value in (shared.attrib | device.attrib).items() if key != "name"}
     device.attrib.clear()
     return call

@@ -63,13 +63,20 @@ def remove_section(document: Document, section: Section) -> Document:
 
 def add_section(document: Document, parent: Section, name: str, entries: Pairs) -> Document:
     """Return the document with a new section, added after the last section of the same name or at the end of the parent."""
+    return add_sections(document, parent, name, (entries,))
+
+
+def add_sections(document: Document, parent: Section, name: str, sections: Iterable[Pairs]) -> Document:
+    """Add several sections of one name, as `add_section` does. Parses the result once."""
     siblings = [sibling for sibling in parent.subsections if sibling.name == name]
     at = siblings[-1].end if siblings else parent.end - 1
     opening = _model_opening(document, parent, siblings)
     model = _model_entry(document, siblings[-1]) if siblings else _first_entry(document, opening)
-    body = [model._replace(name=_raw(document, key), value=_raw(document, value)) for key, value in entries]
     closing = Line(Kind.CLOSE, opening.before, b"}", b"", b"", opening.after)
-    new = (opening._replace(name=_raw(document, name)), *body, closing)
+    new: list[Line] = []
+    for entries in sections:
+        body = [model._replace(name=_raw(document, key), value=_raw(document, value)) for key, value in entries]
+        new += (opening._replace(name=_raw(document, name)), *body, closing)
     return _changed(document, at, at, new, f"section {name}")
 
 

@@ -81,8 +81,17 @@ def strange(name: bytes) -> str:
     if OTHER_COMMENT.match(name):
         return "; a comment begins with #"
     if name.startswith(codecs.BOM_UTF8):
-        return "; the file begins with a byte order mark: save it without one"
+        return "; the line begins with a byte order mark: remove it"
     return "; write it as `key: value`" if b"=" in name else ""
+
+
+def wrong_encoding(data: bytes) -> str:
+    """Return the reason if an editor has saved the file in a form that corosync cannot read; otherwise ""."""
+    if data.startswith(codecs.BOM_UTF8):
+        return "the file begins with a byte order mark: save it without one"
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or re.match(rb"\0?(?:[^\0]\0){4}", data):
+        return "the file is in UTF-16: save it as UTF-8, without a byte order mark"
+    return "the lines end with CR: save the file with LF line ends" if b"\r" in data[:-1] and b"\n" not in data else ""
 
 
 def cut(data: bytes) -> Iterator[bytes]:

@@ -11,7 +11,7 @@ Names are paths as in cmap: `totem.config_version`, `nodelist.node`. A section w
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from corolistener.coroconf.lines import Kind, Line, Refused, cut, read, remark, strange
+from corolistener.coroconf.lines import Kind, Line, Refused, cut, read, remark, strange, wrong_encoding
 from corolistener.errors import ConfigError
 
 PATH_BYTES = 254
@@ -151,6 +151,15 @@ def decoded_for_message(raw: bytes) -> str:
 
 def parse(data: bytes, path: str = "corosync.conf") -> Document:
     """Parse the file's bytes. Raises ConfigError, with line and text, if corosync's parser would refuse them."""
+    try:
+        return _parse(data, path)
+    except ConfigError:
+        if why := wrong_encoding(data):
+            raise ConfigError(path, 1, why) from None
+        raise
+
+
+def _parse(data: bytes, path: str) -> Document:
     builder = _Builder(path)
     start = 0
     for raw in cut(data):

@@ -4,20 +4,24 @@ daemon/settings defines the tables, and checks which values fit together.
 """
 
 import difflib
-import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import MISSING, fields
-from typing import Any, NamedTuple, get_type_hints
+from functools import cache
+from itertools import takewhile
+from typing import Any, NamedTuple, TypeVar, get_type_hints
 
+from corolistener.daemon import toml_text
 from corolistener.daemon.setting_types import Kind
-from corolistener.daemon.toml_lines import line_in_message, line_of
+from corolistener.daemon.toml_lines import line_of, lines_of
 from corolistener.daemon.vmmgr import Given
-from corolistener.effects import trust
+from corolistener.effects import text_files, trust
 from corolistener.errors import ConfigError
 
 Values = dict[str, Given]
-MOST = 1 << 20
-"""Maximum size of a settings file in bytes."""
+Item = TypeVar("Item")
+PROBLEMS_MOST = 100
+SHOWN_MOST = 200
+"""The number of characters of a key or value that an error message shows."""
 
 
 class Remark(NamedTuple):
@@ -52,6 +56,7 @@ class Known(NamedTuple):
         return [*own, *arrays, *self.later.get(table, ())]
 
 
+@cache
 def kinds_of(table: type[Any]) -> dict[str, Kind]:
     """Return the declared type of each key in a settings table."""
     return {key: hint.__metadata__[0] for key, hint in get_type_hints(table, include_extras=True).items()}
@@ -61,7 +66,8 @@ class Reading:
     """Reads the file once, and keeps its values, errors and warnings."""
 
     def __init__(self, path: str, known: Known) -> None:
-        self.path, self.known, self.text = path, known, ""
+        self.path, self.known = path, known
+        self._lines: dict[tuple[str, ...], int] = {}
         self.exists = False
         self.present: set[str] = set()
         self.given: dict[str, Values] = {name: {} for name in known.tables}
@@ -71,9 +77,9 @@ class Reading:
 
     def read_toml(self, *, must_exist: bool) -> None:
         try:
-            self.text = trust.read(self.path, MOST).decode("utf-8")
+            text = text_files.decode(trust.read(self.path, toml_text.MOST), self.path)
             self.exists = True
-            tables = tomllib.loads(self.text)
+            tables = toml_text.parse(text, self.path)
         except FileNotFoundError:
             if must_exist:
                 self.refuse(0, "there is no such file")
@@ -81,18 +87,20 @@ class Reading:
             self.problems.append(error)
         except OSError as error:
             self.refuse(0, error.strerror or str(error))
-        except UnicodeDecodeError as error:
-            self.refuse(0, f"not UTF-8: byte {error.start}")
-        except (ValueError, RecursionError) as error:  # a number with too many digits raises a plain ValueError
-            self.refuse(line_in_message(str(error)), f"not TOML: {error}")
         else:
+            self._lines = lines_of(text)
             self._take_tables(tables)
+            if len(self.problems) >= PROBLEMS_MOST:
+                self.refuse(max(each.line for each in self.problems), f"reading stopped after {len(self.problems)} errors")
+
+    def _until_too_many(self, items: Iterable[Item]) -> Iterator[Item]:
+        return takewhile(lambda _: len(self.problems) < PROBLEMS_MOST, items)
 
     def _take_tables(self, tables: dict[str, Any]) -> None:
         names = [*self.known.tables, *self.known.later]
-        for name, table in tables.items():
+        for name, table in self._until_too_many(tables.items()):
             if name not in names:
-                self.refuse(self.line(name), f"unknown table [{name}]" + _nearest(name, names))
+                self.refuse(self.line(name), f"unknown table [{name[:SHOWN_MOST]}]" + _nearest(name, names))
             elif not isinstance(table, dict):
                 self.refuse(self.line(name), f"{name} is a table: write [{name}]")
             else:
@@ -101,7 +109,7 @@ class Reading:
 
     def _take_table(self, name: str, table: dict[str, Any]) -> None:
         kinds = kinds_of(self.known.tables[name]) if name in self.known.tables else {}
-        for key, value in table.items():
+        for key, value in self._until_too_many(table.items()):
             line = self.line(name, key)
             if key in kinds:
                 self.take_value(self.given[name], key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
@@ -110,24 +118,24 @@ class Reading:
             elif key in self.known.later.get(name, ()):
                 self.warnings.append(Remark(self.path, line, f"{name}.{key} has no effect in this version"))
             else:
-                self.refuse(line, f"unknown key {key!r} in [{name}]" + _nearest(key, self.known.names(name)))
+                self.refuse(line, f"unknown key {_found(key)} in [{name}]" + _nearest(key, self.known.names(name)))
 
     def _take_elements(self, name: str, value: object) -> None:
         if not isinstance(value, list) or not all(isinstance(element, dict) for element in value):
             self.refuse(self.line(*name.split(".")), f"{name} is an array of tables: write [[{name}]]")
             return
-        for position, element in enumerate(value):
+        for position, element in self._until_too_many(enumerate(value)):
             self.elements[name].append(self._element(name, position, element))
 
     def _element(self, name: str, position: int, element: dict[str, Any]) -> Values:
         kinds, values = kinds_of(self.known.elements[name]), Values()
         place = (*name.split("."), str(position))
-        for key, value in element.items():
+        for key, value in self._until_too_many(element.items()):
             line = self.line(*place, key)
             if key in kinds:
                 self.take_value(values, key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
             else:
-                self.refuse(line, f"unknown key {key!r} in [[{name}]]" + _nearest(key, list(kinds)))
+                self.refuse(line, f"unknown key {_found(key)} in [[{name}]]" + _nearest(key, list(kinds)))
         for each in fields(self.known.elements[name]):
             if each.default is MISSING and each.name not in element:
                 expected = kinds[each.name].expected
@@ -158,7 +166,7 @@ class Reading:
         return {f"{name}.{key}": given.line for name, values in self.given.items() for key, given in values.items()}
 
     def line(self, *path: str) -> int:
-        return line_of(self.text, *path)
+        return line_of(self._lines, *path)
 
     def refuse(self, line: int, why: str) -> None:
         self.problems.append(ConfigError(self.path, line, why))
@@ -169,7 +177,7 @@ class Reading:
 
 def _found(value: object) -> str:
     try:
-        return repr(value)
+        return repr(value)[:SHOWN_MOST]
     except ValueError:  # Python refuses to write a very long number in decimal digits
         return "a number with too many digits"
 
@@ -179,5 +187,5 @@ def _plain(values: Values) -> dict[str, Any]:
 
 
 def _nearest(word: str, known: list[str]) -> str:
-    near = difflib.get_close_matches(word, [name for name in known if "." not in name], 1, 0.5)
+    near = difflib.get_close_matches(word[:SHOWN_MOST], [name for name in known if "." not in name], 1, 0.5)
     return f"; did you mean {near[0]!r}?" if near else ""

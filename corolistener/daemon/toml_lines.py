@@ -6,10 +6,11 @@ can mislead the search, but the only consequence is a wrong line number.
 
 import re
 
-HEADER = re.compile(r"\s*(\[\[?)\s*([^\]]+?)\s*\]\]?\s*(?:#.*)?$")
-KEY = re.compile(r"""\s*((?:[\w-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[\w-]+|"[^"]*"|'[^']*'))*)\s*=""")
+HEADER = re.compile(r"\s*+(\[\[?+)([^\]]++)\]\]?\s*+(?:#.*)?$")
+KEY = re.compile(r"""\s*+((?:[\w-]++|"[^"]*"|'[^']*')(?:\s*+\.\s*+(?:[\w-]++|"[^"]*"|'[^']*'))*+)\s*+=""")
 PART = re.compile(r"""[\w-]+|"[^"]*"|'[^']*'""")
-AT_LINE = re.compile(r"line (\d+)")
+SEARCHED = 200
+"""The number of characters that are searched in each line."""
 
 
 def _parts(dotted: str) -> tuple[str, ...]:
@@ -26,14 +27,14 @@ def lines_of(text: str) -> dict[tuple[str, ...], int]:
     table: tuple[str, ...] = ()
     elements: dict[tuple[str, ...], int] = {}
     for number, line in enumerate(text.split("\n"), start=1):
-        if header := HEADER.match(line):
+        if header := HEADER.match(line[:SEARCHED]):
             table = _within(_parts(header[2]), elements)
             if header[1] == "[[":
                 found.setdefault(table, number)
                 elements[table] = elements.get(table, -1) + 1
                 table = (*table, str(elements[table]))
             found.setdefault(table, number)
-        elif key := KEY.match(line):
+        elif key := KEY.match(line[:SEARCHED]):
             found.setdefault((*table, *_parts(key[1])), number)
     return found
 
@@ -46,20 +47,13 @@ def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tup
     return table
 
 
-def line_of(text: str, *path: str) -> int:
-    """Return the line number of the key at `path`.
+def line_of(lines: dict[tuple[str, ...], int], *path: str) -> int:
+    """Return the line number of the key at `path`. `lines` is the result of `lines_of`.
 
     If the key is not found, return the line of the innermost enclosing table, or else the line of the first key nested under
     `path`. If neither exists, return 0.
     """
-    lines = lines_of(text)
     for length in range(len(path), 0, -1):
         if path[:length] in lines:
             return lines[path[:length]]
     return next((line for parts, line in lines.items() if parts[: len(path)] == path), 0)
-
-
-def line_in_message(message: str) -> int:
-    """Return the line number in an error message of tomllib, or 0."""
-    match = AT_LINE.search(message)
-    return int(match[1]) if match else 0

@@ -126,7 +126,7 @@ def garble(path: Path, content: bytes | None) -> None:
     ("content", "why"),
     [
         (b"garbage\n", ":1: neither a section's start"),
-        (b"\xff\xfe\x00\x1b[2J", ":1: neither a section's start"),
+        (b"\xff\xfe\x00\x1b[2J", ":1: the file is in UTF-16"),
         (b"", ": empty"),
         (b" \n", ": empty"),
         (None, ": No such file or directory"),

@@ -220,7 +220,7 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ("[vms]\nmax_per_node = 0", "FILE:2: vms.max_per_node: expected a whole number from 1 to"),
         ("[vms]\nparallel_starts = 0", "FILE:2: vms.parallel_starts: expected a whole number from 1 to 64"),
         ("[vms]\non_shutdown = 'move'", "FILE:2: vms.on_shutdown: expected one of 'migrate', 'stop', 'refuse', found 'move'"),
-        ("x = " + "[" * 3000, "FILE: not TOML: "),
+        ("x = " + "[" * 3000, "FILE:1: nested too deeply"),
         (f'[paths]\nrun = "/{"x" * 100}"', "FILE:2: paths.run: expected an absolute path of at most 90 bytes"),
     ],
 )
