@@ -13,6 +13,7 @@ from corolistener.core.protocol import commands
 from corolistener.daemon import last_good, settings
 from corolistener.daemon.settings import Settings
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
 if TYPE_CHECKING:
@@ -53,7 +54,8 @@ def request(
 ) -> dict[str, Any]:
     """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused."""
     with admin(config) as daemon:
-        tell_panic(daemon.status())
+        tell_panic(status := daemon.status())
+        older.check(status, verb, args)
         return daemon.request(verb, args, on_progress)
 
 

@@ -84,6 +84,7 @@ STATUS: Keys = {
     "ledger.stored": Key("string", "The version on this node's disk, which survives a loss of power."),
     "ledger.open": Key("boolean", "Whether the members agree on the ledger. It can change only if they do."),
     "ledger.committed": Key("boolean", "Whether a majority has this version on disk."),
+    "ledger.stable": Key("boolean", "The same as ledger.committed."),
     "ledger.placements": Key("number", "Number of VM placements in the ledger."),
     "ledger.doubt": Key("string or null", "Why this node's ledger may lack committed changes. Null if it is complete."),
     "ledger.waits": Key("string or null", "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."),
@@ -204,10 +205,16 @@ VM: Keys = {
     "instances[].state": Key("string", "running, suspended or in-doubt."),
     "instances[].generation": Key("number", "The generation in which this instance was started; 0 if unknown."),
     "instances[].rogue": Key("boolean", "Whether a user started this instance, although the VM belongs on another node."),
+    "instances[].stray": Key("boolean", "The same as rogue."),
     "instances[].stuck": Key("string", "Why this instance could not be migrated, or an empty string."),
     "others": Key("array of object", "Other VMs that have the same name."),
     "others[].node": Key("number", "Id of the node that has such a VM."),
     "others[].uuid": Key("string", "The UUID of that VM."),
+}
+VM |= {
+    path.replace("instances", "copies"): Key(key.type, f"The same as {path}.")
+    for path, key in VM.items()
+    if path.startswith("instances")
 }
 
 INCIDENT: Keys = {

@@ -17,6 +17,7 @@ print JSON with
 .BR \\-\\-json .
 This page lists all keys.
 Keys keep their names and meanings between versions. Newer versions may add keys, and values to the lists of codes.
+If the daemon is older than the command, the keys that the daemon does not know are null, false, 0 or empty.
 .PP
 The daemon returns the same objects to programs that query it through its socket:
 .B status
@@ -54,7 +55,7 @@ def manual() -> str:
 
 
 def _roff() -> Iterator[str]:
-    yield '.TH COROLISTENER-JSON 7 "2026-12-20" "corolistener 0.1" "Miscellaneous"'
+    yield '.TH COROLISTENER-JSON 7 "2026-12-20" "corolistener 0.2" "Miscellaneous"'
     yield ".SH NAME"
     yield "corolistener-json \\- the keys that corolistener prints with \\-\\-json"
     yield ".SH DESCRIPTION"

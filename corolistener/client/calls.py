@@ -12,6 +12,7 @@ from collections import deque
 from corolistener.client.link import Link
 from corolistener.client.records import Event, Info, Message, Node, QuorumDevice
 from corolistener.errors import RequestRefused
+from corolistener.wire.control import older
 from corolistener.wire.control.frames import LENGTH, MESSAGE_MOST, PORT_MOST, RING_S, FrameError, encode
 
 TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
@@ -57,9 +58,9 @@ def _ask(
                     if on_progress:
                         on_progress(progress)
                 case {"ok": dict() as ok}:
-                    return ok
+                    return older.complete(verb, ok)
                 case {"error": dict() as refusal}:
-                    raise RequestRefused(str(refusal.get("code", "")), str(refusal.get("text", "")))
+                    raise older.refusal(verb, str(refusal.get("code", "")), str(refusal.get("text", "")))
                 case _:
                     raise link.fail("the daemon's answer is neither ok nor error")
     finally:

@@ -59,7 +59,7 @@ the last four, need the admin socket.
                      if the output needs more than the table
 
 The manual page corolistener-json(7) describes every key of the last three answers. It is generated from cli/json_keys. Keys are
-stable, and newer versions may add keys.
+stable, and newer versions may add keys. The client library completes the answers of an older daemon (wire/control/older).
 
 Verbs for membership (behaviour/cman.md). The first three are also allowed on the client socket:
 

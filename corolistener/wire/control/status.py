@@ -109,6 +109,7 @@ def _ledger_frame(ledger: LedgerStatus) -> Frame:
         "stored": str(ledger.stored),
         "open": ledger.open,
         "committed": ledger.committed,
+        "stable": ledger.committed,
         "placements": ledger.placements,
         "doubt": ledger.doubt or None,
         "waits": ledger.waits or None,

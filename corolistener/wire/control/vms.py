@@ -62,6 +62,17 @@ def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:
 
 def _vm(status: VmStatus, node_name: str) -> Frame:
     row, vm = status.placed, status.placed.vm
+    instances = [
+        {
+            "node": node,
+            "state": each.state.value if each.state is not None else IN_DOUBT,
+            "generation": each.generation,
+            "rogue": each.rogue,
+            "stray": each.rogue,
+            "stuck": each.stuck,
+        }
+        for node, each in status.instances
+    ]
     return {
         "name": vm.name,
         "node": row.node,
@@ -94,16 +105,8 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
         "troubles": [
             {"node": node, "why": each.why, "given_up": each.given_up == row.generation} for node, each in status.troubles
         ],
-        "instances": [
-            {
-                "node": node,
-                "state": each.state.value if each.state is not None else IN_DOUBT,
-                "generation": each.generation,
-                "rogue": each.rogue,
-                "stuck": each.stuck,
-            }
-            for node, each in status.instances
-        ],
+        "instances": instances,
+        "copies": instances,
         "owed": status.owed,
         "why": status.why,
         "refusals": _refusals(status.refusals),
