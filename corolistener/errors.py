@@ -3,6 +3,7 @@
 CorolistenerError
 |-- ConfigError         a mistake in a file of the administrator: shown verbatim, exit status 78
 |   `-- MissingError    a file, directory or address that may appear later during boot: a starting daemon waits for it
+|-- CorosyncError       never raised, and kept for programs that catch it: the bindings raise corosync.errors.CsError
 |-- PeerError           an invalid message from another node: counted, never fatal
 |-- EffectError         an action on the system failed: caught in the action's lane, and reported as a failed Finished event
 |-- RequestRefused      a request of an operator is refused: the code is stable, the text may change
@@ -27,6 +28,14 @@ class ConfigError(CorolistenerError):
 
 class MissingError(ConfigError):
     """A required file, directory or address does not exist yet, but may appear later without any configuration change."""
+
+
+class CorosyncError(CorolistenerError):
+    """corosync cannot be used at all. For programs only: this package does not raise it."""
+
+    def __init__(self, call: str, status: str) -> None:
+        self.call, self.status = call, status
+        super().__init__(f"corosync: {call}: {status}")
 
 
 class PeerError(CorolistenerError):

@@ -13,6 +13,7 @@ from corolistener.daemon.log_line import line_of
 from corolistener.effects.store.reader import Reader, Row, Wanted
 from corolistener.effects.store.sharing import Newest
 from corolistener.errors import EffectError
+from corolistener.wire import former
 
 PAGE = 1000
 FIRST = 10
@@ -40,8 +41,10 @@ def arguments(parser: Parser) -> None:
 
 
 def code(text: str) -> str:
-    """Validate the argument of --code, and return it."""
-    if text not in CATALOGUE:
+    """Validate the argument of --code, and return the code under which such events are stored."""
+    if text not in CATALOGUE and text not in former.UNUSED_CODES:
+        if renamed := [new for new, old in former.CODES.items() if old == text]:
+            return renamed[0]
         raise argparse.ArgumentTypeError(f"unknown code {text!r}{nearest(text, CATALOGUE) or '; see corolistener-log(7)'}")
     return text
 

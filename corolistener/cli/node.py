@@ -22,7 +22,8 @@ def arguments(parser: Parser) -> None:
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     add = verbs.add_parser("add", help="add nodes in one transaction, and print the join command for them")
     words = "the ring address of each node; with several links, one address per link: A,B"
-    add.add_argument("addresses", metavar="ADDRESS", nargs="+", type=_addresses, help=words)
+    add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_addresses, help=words)
+    add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
     add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
     _facts(add)
     edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
@@ -114,7 +115,10 @@ def _given(args: argparse.Namespace) -> dict[str, Any]:
 
 
 def _add(args: argparse.Namespace) -> int:
-    addresses, given = args.addresses, _given(args)
+    addresses, given = [*args.addresses, *filter(None, [args.address])], _given(args)
+    if not addresses:
+        complain("the following arguments are required: ADDRESS")
+        return EX_USAGE
     if twice := next((each for each in addresses if addresses.count(each) > 1), None):
         complain(f"{twice} is given twice")
         return EX_USAGE

@@ -10,6 +10,7 @@ import json
 import math
 from collections import deque
 from collections.abc import Callable, Iterator
+from itertools import groupby
 
 from corolistener.cli.render import REASON
 from corolistener.cli.verbs import EX_USAGE, Parser, complain, exclude, redaction
@@ -22,7 +23,7 @@ from corolistener.sim.heap import collect_seldom
 from corolistener.sim.script import Block, Teller, parse, shown
 from corolistener.sim.vm_faults import VMS_MOST
 from corolistener.sim.world import World
-from corolistener.wire import redact
+from corolistener.wire import former, redact
 
 NODES_LEAST, NODES_MOST = 2, 30
 HOURS_MOST = 24.0
@@ -203,12 +204,18 @@ def _block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
         teller.say(f"  {line}")
     if broken:
         teller.verdict(False, f"{path}:{block.line}: {broken}")
-    elif block.expects and lines != block.output:
+    elif block.expects and _comparable(lines) != _comparable(block.output):
         teller.verdict(False, f"{path}:{block.line}: the output differs from the scenario")
-        for line in _differences(block.output, lines):
+        for line in _differences(former.present_output(block.output), lines):
             teller.say(line)
         return False
     return not broken
+
+
+def _comparable(lines: list[str]) -> list[str]:
+    """Return the lines with the present names. Adjacent placements are sorted, because chance decides their order."""
+    runs = groupby(former.present_output(lines), lambda line: " vm-placed " in line)
+    return [line for placed, run in runs for line in (sorted(run) if placed else run)]
 
 
 def _differences(written: list[str], now: list[str]) -> Iterator[str]:

@@ -7,9 +7,21 @@ import select
 import time
 
 from corolistener.client import calls
-from corolistener.client.link import AGAIN_S, SILENCE_S, Link
+from corolistener.client.link import AGAIN_S, READ, SILENCE_S, ClientError, Link
 from corolistener.client.records import Event
-from corolistener.wire.control.frames import ADMIN, CLIENT, RUN_DIRECTORY
+from corolistener.errors import CorolistenerError, RequestRefused
+from corolistener.wire.control.frames import ADMIN, CLIENT, RUN_DIRECTORY, Decoder, FrameError, encode
+
+__all__ = ["Client", "connect", "connect_admin", "connect_to_read"]
+__all__ += ["ADMIN", "CLIENT", "POLL_MOST_S", "READ", "RUN_DIRECTORY", "SILENCE_S"]
+__all__ += [
+    "ClientError",
+    "CorolistenerError",
+    "Decoder",
+    "FrameError",
+    "RequestRefused",
+    "encode",
+]  # programs import them here
 
 TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
@@ -87,6 +99,15 @@ class Client:
         end = time.monotonic() + timeout_s
         while not self._link.connect(end):
             time.sleep(AGAIN_S)
+
+    @property
+    def timeout_s(self) -> float:
+        """The timeout in seconds for an answer from the daemon. A new value applies to the next request."""
+        return self._link.timeout_s
+
+    @timeout_s.setter
+    def timeout_s(self, seconds: float) -> None:
+        self._link.timeout_s = seconds
 
     status = _blocking(calls.status)
     info = _blocking(calls.info)

@@ -88,14 +88,15 @@ class Document(NamedTuple):
     - `lines`: all lines of the file; line n is `lines[n - 1]`.
     - `root`: the tree of sections and entries.
     - `last`, `by_path`: indexes for fast lookup, because some checks look up a path once for each node of the nodelist.
+      Without them, each lookup searches the tree.
     """
 
     path: str
     lines: tuple[Line, ...]
     root: Section
-    last: Mapping[str, Entry]
+    last: Mapping[str, Entry] = {}
     """The last entry for each key path. If a key is set more than once, the last entry takes effect."""
-    by_path: Mapping[str, tuple[Section, ...]]
+    by_path: Mapping[str, tuple[Section, ...]] = {}
     """The sections of each path, in file order."""
 
     def to_bytes(self) -> bytes:
@@ -108,11 +109,13 @@ class Document(NamedTuple):
 
     def sections(self, path: str) -> tuple[Section, ...]:
         """All sections of this path, in file order; an empty tuple if there are none."""
-        return self.by_path.get(path, ())
+        if self.by_path:
+            return self.by_path.get(path, ())
+        return tuple(item for item in self.root.walk() if isinstance(item, Section) and item.path == path)
 
     def entry(self, path: str) -> Entry | None:
         """Return the last (effective) entry for `path`, or None if the key is not set."""
-        return self.last.get(path)
+        return (self.last or {each.path: each for each in self.entries()}).get(path)
 
     def get(self, path: str) -> str | None:
         """The effective value of `path`, None if it is not set."""

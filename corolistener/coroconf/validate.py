@@ -20,6 +20,9 @@ from corolistener.coroconf.validate_totem import totem_problems
 from corolistener.coroconf.validate_words import word_problems
 from corolistener.errors import ConfigError
 
+KNOWN = frozenset(("totem", "quorum", "nodelist", "logging", "uidgid", "system", "resources", "nozzle"))
+OURS = frozenset(("ihttpd",))
+"""For programs: the top-level sections of corosync 3, and those of corolistener. The checks use validate_words.KNOWN."""
 PROVIDER = "corosync_votequorum"
 
 

@@ -98,7 +98,7 @@ CATALOGUE: dict[str, Entry] = {
         WARNING,
         "A client was disconnected because it did not read its responses, events or messages.",
         "Find the program with the pid or uid in the log entry.",
-        fields=("name", "unread_bytes", "pid", "uid", "times"),
+        fields=("name", "unread_bytes", "queued", "pid", "uid", "times"),
     ),
     "corosync-connected": Entry(INFO, "The daemon is connected to corosync.", fields=("group",)),
     "corosync-disconnected": Entry(

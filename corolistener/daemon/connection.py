@@ -277,7 +277,7 @@ class Connection:
         """Disconnect a client that reads too slowly, after sending a final SLOW event as the reason."""
         if self.session.closed:
             return
-        self._tell("control-slow", name=self.session.name, unread_bytes=str(self._unsent_bytes))
+        self._tell("control-slow", name=self.session.name, unread_bytes=str(self._unsent_bytes), queued=str(len(self._unsent)))
         self._discard(keep=self._tell_slow(final=True) + 1)
         with contextlib.suppress(OSError):
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16 * KERNEL_BUFFER)

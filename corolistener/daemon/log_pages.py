@@ -7,10 +7,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.daemon.catalogue import CATALOGUE
+from corolistener.wire import former
 
 QUOTES = "The log is in UTF-8. A value that is not one plain ASCII word is quoted and escaped as in JSON."
 FIELDS = "Each code is listed with all fields that it can have. A line omits the fields that are empty or do not apply."
 DETAILS = "Entries with the severity debug are not in the log. `corolistener events --details` shows them."
+FORMER = (
+    *(f"The log repeats each line of `{new}` with its former code, `{old}`." for new, old in former.CODES.items()),
+    *(f"`{code}` repeats `{new}` as the field `{old}`." for code, each in former.FIELDS.items() for new, old in each.items()),
+    f"`events --code` also accepts these former codes, and codes that are never written: {', '.join(former.UNUSED_CODES)}.",
+)
 
 
 def page() -> str:
@@ -37,10 +43,11 @@ def _markdown() -> Iterator[str]:
     for code, entry in sorted(CATALOGUE.items()):
         fields = ", ".join(f"`{name}`" for name in entry.fields)
         yield f"| {code} | {logging.getLevelName(entry.severity).lower()} | {fields} | {entry.meaning} | {entry.remedy} |"
+    yield from ("", "## Former names", "", *(f"- {line}" for line in FORMER))
 
 
 def _roff() -> Iterator[str]:
-    yield '.TH COROLISTENER-LOG 7 "2026-12-19" "corolistener 0.1" "Miscellaneous"'
+    yield '.TH COROLISTENER-LOG 7 "2026-12-19" "corolistener 0.2" "Miscellaneous"'
     yield ".SH NAME"
     yield "corolistener-log \\- what the lines of corolistener's log mean, and what to do"
     yield ".SH DESCRIPTION"
@@ -59,6 +66,8 @@ def _roff() -> Iterator[str]:
         if entry.fields:
             yield ".br"
             yield escaped(f"Fields: {', '.join(entry.fields)}.")
+    yield ".SH FORMER NAMES"
+    yield "\n.br\n".join(map(escaped, FORMER))
     yield ".SH SEE ALSO"
     yield ".BR corolistener (8),"
     yield ".BR corolistener.toml (5)"

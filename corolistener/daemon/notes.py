@@ -29,6 +29,7 @@ from corolistener.daemon.clock import now
 from corolistener.daemon.log_line import fields_of_nodes, line_of, nodes_in
 from corolistener.effects import places, trust
 from corolistener.effects.store.record import Moment, Record
+from corolistener.wire import former
 
 MOST_WAITING = 10_000
 STDERR = 2
@@ -135,12 +136,14 @@ class Log:
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
         """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
+        fields = former.with_former_fields(code, fields)
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))
         if self.shows(code, severity):
-            record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(code, fields), (), None)
-            record.created = moment.wall
-            self._logger.handle(record)
+            for name in filter(None, (code, former.CODES.get(code))):
+                record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(name, fields), (), None)
+                record.created = moment.wall
+                self._logger.handle(record)
 
     def reopen(self) -> None:
         """Open the log file again after logrotate has moved it. Blocks, so call it in a thread."""

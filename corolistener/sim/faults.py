@@ -31,6 +31,7 @@ from corolistener.sim.vm_extra_faults import EXTRA_FAULTS
 from corolistener.sim.vm_faults import VM_FAULTS
 from corolistener.sim.votes_faults import VOTES_FAULTS
 from corolistener.sim.world import World
+from corolistener.wire import former
 
 MASTER, IT = "master", "it"
 LINE = re.compile(r"at (\d+)ms (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d*|it)((?: [^\s]+)*?)(?: for (\d+)ms)?")
@@ -65,6 +66,7 @@ def entry(line: str) -> Entry:
     if found is None:
         raise ValueError("a fault reads: at 1500ms [when CONDITION] FAULT NODE [WORD ...] [for 3000ms]")
     at, when, fault, target, words, lasts = found.groups()
+    fault, when = former.FAULTS.get(fault, fault), former.CONDITIONS.get(when, when)
     if fault not in ALL_FAULTS:
         raise ValueError(f"no fault named {fault!r}; one of {', '.join(ALL_FAULTS)}")
     if when is not None and when not in ALL_CONDITIONS:

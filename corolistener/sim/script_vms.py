@@ -39,6 +39,7 @@ from corolistener.sim.start_faults import cold_start
 from corolistener.sim.store_faults import goes_back
 from corolistener.sim.vms import STORAGE, VmWorld, read_options, read_vm, span_ms
 from corolistener.sim.world import World
+from corolistener.wire import former
 
 LATE_MS = 1000
 HIDDEN_OF_VMS = {
@@ -193,6 +194,7 @@ class VmVerbs:
             "fence": lambda: FenceRequest(_node(what)),
             "forget": lambda: ForgetRequest(VmName(what)),
         }
+        verb = former.ORDERS.get(verb, verb)
         if verb not in requests:
             raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
         self.vm_world.request(_node(name), requests[verb]())
