@@ -391,7 +391,11 @@ OUTPUTS: dict[str, Output] = {
         {
             "now_ms": Key("number", "Time of the event, in milliseconds of the node's monotonic clock."),
             "event": Key("object of value", "The event. Its type name is in the key `!`. Fields may change between versions."),
-            "actions": Key("array of value", "The actions computed during the replay, in the same format as the event."),
+            "actions": Key(
+                "array of value",
+                "The actions computed during the replay, in the same format as the event. "
+                "For a step that cannot be decided again, the recorded actions.",
+            ),
             "recorded": Key(
                 "array of value", "The actions recorded in the journal. Omitted if they match the replayed actions."
             ),
