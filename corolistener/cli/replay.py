@@ -18,7 +18,7 @@ from corolistener.wire import redact, values
 from corolistener.wire.control.arguments import one_line
 
 SHA_SHOWN = 8
-BYTES_MOST = 64 << 20
+BYTES_MOST = 32 << 20
 
 
 class Step(NamedTuple):
@@ -42,14 +42,7 @@ def run(args: argparse.Namespace) -> int:
     saved = journal.parse(text_files.decode(text_files.read(args.file, BYTES_MOST, "a journal"), args.file), args.file)
     segment = journal.restore(saved)
     replayed = list(_replayed(segment, brief=not args.json)) if segment is not None else []
-    before: int | None = None
-    for step in chain(replayed, (Step(*each) for each in islice(saved.steps, len(replayed), None))):
-        if args.json:
-            print(_frame(step, args.redact))
-        else:
-            for line in map(redact.text if args.redact else str, _block(step, before)):
-                print(line if line.isprintable() else one_line(line))
-        before = step.now
+    _show(chain(replayed, (Step(*each) for each in islice(saved.steps, len(replayed), None))), args)
     differing = sum(step.decided is not None for step in replayed)
     verdict = f"{differing} with different decisions" if differing else "all decided as they were"
     if segment is None:
@@ -59,6 +52,17 @@ def run(args: argparse.Namespace) -> int:
     if not args.json or segment is None or len(replayed) < len(saved.steps):
         (complain if args.json else print)(f"{len(saved.steps)} steps, {verdict}")
     return 1 if differing else 0
+
+
+def _show(steps: Iterator[Step], args: argparse.Namespace) -> None:
+    before: int | None = None
+    for step in steps:
+        if args.json:
+            print(_frame(step, args.redact))
+        else:
+            for line in map(redact.text if args.redact else str, _block(step, before)):
+                print(line if line.isprintable() else one_line(line))
+        before = step.now
 
 
 def _replayed(segment: journal.Segment, brief: bool) -> Iterator[Step]:

@@ -24,6 +24,8 @@ HEADER = "corolistener-journal 1"
 ANY_HEADER = re.compile(r"corolistener-journal \d+")
 LINES_MOST = 10_000
 """The maximum number of lines in a saved journal. The daemon saves at most 1,000 steps."""
+VALUES_MOST = 2_000_000
+"""The maximum number of values in a saved journal. The start of a cluster with 3,000 VMs needs a quarter of this."""
 
 
 class Entry(NamedTuple):
@@ -120,8 +122,8 @@ def parse(text: str, path: str) -> Saved:
     lines = text.strip().split("\n", LINES_MOST)
     if len(lines) < 2 or not ANY_HEADER.fullmatch(lines[0].strip()):
         raise ConfigError(path, 1, f"not a journal: the first line is not {HEADER!r}")
-    if len(lines) > LINES_MOST:
-        raise ConfigError(path, 0, f"more than {LINES_MOST} lines: too large for a journal")
+    if len(lines) > LINES_MOST or sum(map(text.count, ",[{")) > VALUES_MOST:
+        raise ConfigError(path, 0, f"more than {LINES_MOST} lines or {VALUES_MOST} values: too large for a journal")
     saved = Saved(lines[0].strip(), values.load_line(lines[1], path, 2), [])
     if not _is_named(saved.state):
         raise ConfigError(path, 2, "not a journal: no state of a core")

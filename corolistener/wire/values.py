@@ -96,8 +96,12 @@ def unpack(data: Any) -> Any:
         raise ValueError(f"{name!r} is not a type of the core")
     if issubclass(found, Enum):
         return found(data["v"])
+    return _built(found, data)
+
+
+def _built(found: type[Any], data: dict[str, Any]) -> Any:
     if other := data.keys() ^ {"!", *(field.name for field in dataclasses.fields(found))}:
-        raise ValueError(f"{name} has other fields: {', '.join(sorted(other))}")  # a default would be a guess
+        raise ValueError(f"{found.__name__} has other fields: {', '.join(sorted(other))}")  # a default would be a guess
     return found(**{key: unpack(each) for key, each in data.items() if key != "!"})
 
 

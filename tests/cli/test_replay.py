@@ -131,8 +131,13 @@ def test_the_steps_after_a_bug_of_the_core_are_shown(
 
 @pytest.mark.parametrize(
     "step",
-    ['[1,{"!":"A","b":{"!":"bytes","v":"x"}},[]]', '[1,{"!":"A","b":' + "[" * 500 + "]" * 500 + "},[]]", "[]\n" * 20_000],
-    ids=["bytes", "deep", "many"],
+    [
+        '[1,{"!":"A","b":{"!":"bytes","v":"x"}},[]]',
+        '[1,{"!":"A","b":' + "[" * 500 + "]" * 500 + "},[]]",
+        "[]\n" * 20_000,
+        '[1,{"!":"A","b":[' + "1," * 2_000_000 + "1]},[]]",
+    ],
+    ids=["bytes", "deep", "many", "wide"],
 )
 def test_a_damaged_step_is_one_line(tmp_path: Path, capsys: pytest.CaptureFixture[str], step: str) -> None:
     (tmp_path / "journal").write_text(f'corolistener-journal 1\n{{"!":"State"}}\n{step}\n')
