@@ -4,9 +4,9 @@ daemon/settings defines the tables, and checks which values fit together.
 """
 
 import difflib
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import MISSING, fields
-from functools import cache
 from itertools import takewhile
 from typing import Any, NamedTuple, TypeVar, get_type_hints
 
@@ -56,7 +56,6 @@ class Known(NamedTuple):
         return [*own, *arrays, *self.later.get(table, ())]
 
 
-@cache
 def kinds_of(table: type[Any]) -> dict[str, Kind]:
     """Return the declared type of each key in a settings table."""
     return {key: hint.__metadata__[0] for key, hint in get_type_hints(table, include_extras=True).items()}
@@ -124,11 +123,12 @@ class Reading:
         if not isinstance(value, list) or not all(isinstance(element, dict) for element in value):
             self.refuse(self.line(*name.split(".")), f"{name} is an array of tables: write [[{name}]]")
             return
+        kinds = kinds_of(self.known.elements[name])
         for position, element in self._until_too_many(enumerate(value)):
-            self.elements[name].append(self._element(name, position, element))
+            self.elements[name].append(self._element(name, kinds, position, element))
 
-    def _element(self, name: str, position: int, element: dict[str, Any]) -> Values:
-        kinds, values = kinds_of(self.known.elements[name]), Values()
+    def _element(self, name: str, kinds: dict[str, Kind], position: int, element: dict[str, Any]) -> Values:
+        values = Values()
         place = (*name.split("."), str(position))
         for key, value in self._until_too_many(element.items()):
             line = self.line(*place, key)
@@ -147,7 +147,7 @@ class Reading:
         try:
             value = kind.accept(given.value)
         except (ValueError, OverflowError):
-            found = "something else" if kind.secret else _found(given.value)
+            found = "something else" if kind.secret else _found(given.value) + _unquoted(kind, given.value)
             why = f"{shown}: expected {kind.expected}, found {found}"
             self.problems.append(ConfigError(given.path, given.line, why))
         else:
@@ -180,6 +180,17 @@ def _found(value: object) -> str:
         return repr(value)[:SHOWN_MOST]
     except ValueError:  # Python refuses to write a very long number in decimal digits
         return "a number with too many digits"
+
+
+def _unquoted(kind: Kind, value: object) -> str:
+    """Return a hint if the value is a valid number or flag, but in quotes; otherwise ""."""
+    bare = value.lower()[:SHOWN_MOST] if isinstance(value, str) else ""
+    try:
+        meant = json.loads(bare)
+        kind.accept(meant)
+    except (ValueError, OverflowError):
+        return ""
+    return f"; write {bare} without quotes" if isinstance(meant, int | float) else ""
 
 
 def _plain(values: Values) -> dict[str, Any]:

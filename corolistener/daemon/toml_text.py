@@ -28,6 +28,7 @@ CURLY = re.compile("[\u2018-\u201f\u00ab\u00bb]")
 CAUSES = (
     (r"[=,\[]\s*+(?!true|false)(?i:true|false)\b", "write true and false in lower case"),
     (r"=\s*+(?i:yes|no)\s*+(?:$|[,}])", "write true or false, or put text in quotes"),
+    (r"^\s*+```", "this line is a code fence of Markdown: delete it"),
     (r"^\s*+(?:;|//)", "a comment begins with #"),
     (r"^\s*+[\w.-]++(?:\s*+:|\s++[^=\s])", "write it as `key = value`"),
     (r"=\s*+\d++,\d", "a number has a decimal point, and no commas"),

@@ -117,6 +117,7 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
         ("ip = 192.0.2.10 # \u201cours\u201d", "text needs quotes"),
         ("device = hunter2", "text needs quotes"),
         ('ip: "hunter2"', "key = value"),
+        ("```toml", "Markdown"),
         ("; ours", "a comment begins with #"),
         ("a." * 100_000 + "a = 1", "at most 8 parts"),
         ("[" + '"a" . ' * 100_000 + "a]", "at most 8 parts"),
@@ -129,6 +130,12 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
 def test_a_mistake_in_the_settings_is_named(tmp_path: Path, line: str, cause: str) -> None:
     (problem,) = settings.problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
     assert (problem.line, cause in problem.why, "hunter2" in str(problem)) == (2, True, False), problem
+
+
+@pytest.mark.parametrize(("value", "hint"), [('"2500"', True), ('"-1"', False), ('"soon"', False)])
+def test_a_number_in_quotes_is_named(tmp_path: Path, value: str, hint: bool) -> None:
+    (problem,) = settings.problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
+    assert problem.why.endswith("; write 2500 without quotes") == hint
 
 
 def test_limits_do_not_count_strings_and_comments(tmp_path: Path) -> None:
