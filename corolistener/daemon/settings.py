@@ -377,6 +377,17 @@ def examine(path: str | None = None) -> Examined:
 class _Reading(Reading):
     """Extends the generic settings reader with the checks that are specific to corolistener's tables."""
 
+    def _take_table(self, name: str, table: dict[str, Any]) -> None:
+        """Without `directory`, [database] only marks the database as replicated, and may hold any keys."""
+        if name == "database" and "directory" not in table:
+            known = kinds_of(Database)
+            if key := next((each for each in table if each not in known), None):
+                self.warnings.append(
+                    Remark(self.path, self.line(name, key), f"unknown key {key[:60]!r} in [database] is ignored")
+                )
+            table = {key: value for key, value in table.items() if key in known}
+        super()._take_table(name, table)
+
     def read_vmmgr(self) -> None:
         """Read the cloud IP settings from VMmanager's file if the TOML file does not set them."""
         said = self.given["vmmgr"].get("conf")
