@@ -23,9 +23,8 @@ import zlib
 from pathlib import Path
 from typing import NamedTuple
 
-import msgspec
-
 from corolistener.core.model.rows import Version
+from corolistener.wire.rows import COUNTED
 
 GET_GENERATION = 0x80087601
 """FS_IOC_GETVERSION: the generation of an inode, which changes whenever the inode's number is reused."""
@@ -97,7 +96,7 @@ class Counter:
 
     def write(self, version: Version, serial: str) -> None:
         """Write the counter without syncing it. Errors are ignored, because the counter is only one of several checks."""
-        body = msgspec.json.encode((serial, version))
+        body = COUNTED.encode((serial, version))
         with contextlib.suppress(OSError):
             descriptor = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
@@ -109,7 +108,7 @@ class Counter:
 
     def read(self) -> tuple[str, Version]:
         """Return the stored serial number and ledger version, or ('', Version()) if the file is missing or invalid."""
-        with contextlib.suppress(OSError, ValueError, msgspec.DecodeError):
+        with contextlib.suppress(OSError, ValueError):
             descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
             try:
                 if os.fstat(descriptor).st_uid != os.geteuid():
@@ -118,8 +117,7 @@ class Counter:
             finally:
                 os.close(descriptor)
             if int(total, 16) == zlib.crc32(body.rstrip(b"\n")):
-                found: tuple[str, Version] = msgspec.json.decode(body, type=tuple[str, Version])
-                return found
+                return COUNTED.decode(body)
         return "", Version()
 
     def contradicts(self, version: Version, serial: str) -> str:

@@ -8,7 +8,7 @@ heartbeats skip the queue, because they do not depend on earlier messages.
 A message is delivered only when all its parts have arrived. A daemon that joins the group in the middle of a message has missed
 the earlier parts. So whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them
 from the first part. As a result, all members receive the messages in the same order. Protocol level 1 does not support parts.
-If any daemon in the group uses that level, messages are not split.
+If any daemon in the group uses that level, messages are not split, and their fields also have that level's names (wire/names).
 """
 
 from collections import deque
@@ -118,7 +118,7 @@ class Speech:
 
     def say(self, message: Message) -> None:
         """Queue a message. Raises the errors of wire.encode if the message cannot be encoded."""
-        data = wire.encode(message)
+        data = wire.encode(message, self._old)
         if isinstance(message, Heartbeat):
             self.beat = Frame(data, message)
         else:
@@ -158,15 +158,22 @@ class Speech:
     def _begin(self) -> bool:
         """Return whether the first waiting message can be sent now. A long message is split into parts."""
         message, data = self.waiting[0]
+        if old := self._old:  # the message may have been queued before that was known
+            data = wire.encode(message)
+            self.waiting[0] = message, data
         if len(data) <= SHORT_MOST:
             return True
-        old = any(level < PARTS_SINCE for level in self.level.values())
         if self.unknown and not old:
             return False
         if not old or len(data) > wire.MOST:
             self.waiting.popleft()
             self._cut(message, data)
         return True
+
+    @property
+    def _old(self) -> bool:
+        """True if a daemon in the group has protocol level 1."""
+        return any(level < PARTS_SINCE for level in self.level.values())
 
     def _cut(self, message: Message, data: bytes) -> None:
         self.number += 1
@@ -297,4 +304,4 @@ class Speech:
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):
             message, self.long = self.long.message, None
-            self.waiting.appendleft((message, wire.encode(message)))
+            self.waiting.appendleft((message, wire.encode(message, self._old)))

@@ -1,7 +1,8 @@
 """Encodes and decodes ring messages. A message consists of two magic bytes, the protocol version, the type and a msgpack body.
 
 Unknown fields are ignored and missing fields get their default, so different versions can communicate. An unknown type, an
-invalid field or a truncated message raises PeerError, and never another exception. Type numbers never change.
+invalid field or a truncated message raises PeerError, and never another exception. Type numbers never change, and neither do
+the names of fields (wire/names).
 """
 
 from dataclasses import replace
@@ -14,7 +15,8 @@ from corolistener.core.model import edits, reports
 from corolistener.core.protocol import messages, requests
 from corolistener.errors import PeerError
 from corolistener.ids import NodeId
-from corolistener.wire import parts
+from corolistener.wire import names, parts
+from corolistener.wire.codec import Codec
 from corolistener.wire.parts import Part
 
 MAGIC = b"CL"
@@ -74,9 +76,9 @@ _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}
 _REQUEST_NUMBERS = {cls: number for number, cls in REQUESTS.items()}
 _STRICT = msgspec.msgpack.Encoder()
-_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in TYPES.items()}
-_CHANGE_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in CHANGES.items()}
-_REQUEST_DECODERS = {number: msgspec.msgpack.Decoder(cls) for number, cls in REQUESTS.items()}
+_CODECS: dict[type, Codec[Any]] = {
+    cls: Codec(cls, msgspec.msgpack, names.NAMES) for cls in (*_NUMBERS, *_CHANGE_NUMBERS, *_REQUEST_NUMBERS)
+}
 _PROPOSAL = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
 _FORWARDED = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
 
@@ -107,19 +109,26 @@ def sendable(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
 
-def encode(message: messages.Message) -> bytes:
-    """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded."""
+def encode(message: messages.Message, first_names: bool = True) -> bytes:
+    """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded.
+
+    Without `first_names` the message is shorter, but a daemon of protocol level 1 misreads it.
+    """
+
+    def named(value: object) -> bytes:
+        return _packed(_CODECS[type(value)].plain(value, first_names))
+
     if isinstance(message, messages.Proposed):
         number = PROPOSED
         kind = _CHANGE_NUMBERS[type(message.change)]
-        body = _packed((message.request, kind, msgspec.Raw(_packed(message.change))))
+        body = _packed((message.request, kind, msgspec.Raw(named(message.change))))
     elif isinstance(message, messages.RequestForwarded):
         number = FORWARDED
         kind = _REQUEST_NUMBERS[type(message.body)]
-        body = _packed((message.request, kind, msgspec.Raw(_packed(message.body)), message.by))
+        body = _packed((message.request, kind, msgspec.Raw(named(message.body)), message.by))
     else:
         number = _NUMBERS[type(message)]
-        body = _packed(message)
+        body = named(message)
     return MAGIC + bytes((VERSION, number)) + body
 
 
@@ -136,10 +145,9 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
             return _proposed(data[4:])
         if data[3] == FORWARDED:
             return _forwarded(data[4:])
-        decoder = _DECODERS.get(data[3])
-        if decoder is None:
+        if data[3] not in TYPES:
             raise PeerError(sender, f"message type {data[3]} is unknown")
-        message: messages.Message = decoder.decode(data[4:])
+        message: messages.Message = _CODECS[TYPES[data[3]]].decode(data[4:])
         return _shared(message) if isinstance(message, reports.Inventory) else message
     except (msgspec.DecodeError, ValueError, RecursionError, OverflowError) as error:
         raise PeerError(sender, f"message type {data[3]}: {error}") from None
@@ -162,15 +170,13 @@ def _known(report: reports.Report) -> reports.Report:
 
 def _proposed(body: bytes) -> messages.Proposed:
     request, kind, raw = _PROPOSAL.decode(body)
-    decoder = _CHANGE_DECODERS.get(kind)
-    if decoder is None:
+    if kind not in CHANGES:
         raise ValueError(f"change type {kind} is unknown")
-    return messages.Proposed(request, decoder.decode(raw))
+    return messages.Proposed(request, _CODECS[CHANGES[kind]].decode(raw))
 
 
 def _forwarded(body: bytes) -> messages.RequestForwarded:
     request, kind, raw, by = _FORWARDED.decode(body)
-    decoder = _REQUEST_DECODERS.get(kind)
-    if decoder is None:
+    if kind not in REQUESTS:
         raise ValueError(f"request type {kind} is unknown")
-    return messages.RequestForwarded(request, decoder.decode(raw), by)
+    return messages.RequestForwarded(request, _CODECS[REQUESTS[kind]].decode(raw), by)

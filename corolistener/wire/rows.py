@@ -1,7 +1,7 @@
 """Encodes and decodes ledger rows for storage on disk. Each row is one JSON object.
 
 Different versions can read each other's rows. Missing fields get their default, and data added by later versions is preserved
-(core/model/later). The names of the row kinds never change.
+(core/model/later). The names of the row kinds never change, and neither do the names of fields (wire/names).
 """
 
 from collections.abc import Iterable, Iterator
@@ -11,6 +11,9 @@ import msgspec
 
 from corolistener.core.model.later import Extra
 from corolistener.core.model.rows import Known, Ledger, Maintenance, Panic, Placed, Proven, Rows, Version
+from corolistener.ids import NodeId
+from corolistener.wire.codec import Codec
+from corolistener.wire.names import NAMES
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +35,16 @@ KINDS: dict[str, type[Row]] = {
     "owner": Owner,
     "extra": Extra,
 }
+FIRST_KINDS = {"excused": "maintenance"}
+"""Kinds as the first release named them, each with its name of today. They are read, and never written."""
 _NAMES = {kind: name for name, kind in KINDS.items()}
-_ENCODER = msgspec.json.Encoder()
-_DECODERS = {name: msgspec.json.Decoder(kind) for name, kind in KINDS.items()}
+_CODECS: dict[str, Codec[Row]] = {
+    name: Codec(kind, msgspec.json, {**NAMES, Owner: "cluster owned"}) for name, kind in KINDS.items()
+}
+HEARD = Codec(tuple[tuple[NodeId, Version], ...], msgspec.json, NAMES)
+"""The ledger versions that other nodes have stored."""
+COUNTED = Codec(tuple[str, Version], msgspec.json, NAMES)
+"""The serial number of a ledger file, and the last version that was written to it."""
 
 
 def key_of(row: Row) -> str:
@@ -52,14 +62,16 @@ def key_of(row: Row) -> str:
 
 def encode(row: Row) -> tuple[str, str, str]:
     """Return (kind, key, text) of a row."""
-    return _NAMES[type(row)], key_of(row), _ENCODER.encode(row).decode()
+    kind = _NAMES[type(row)]
+    return kind, key_of(row), _CODECS[kind].encode(row).decode()
 
 
 def decode(kind: str, key: str, text: str) -> Row:
     """Decode a row from the output of `encode`. Raises ValueError for any other input."""
-    if kind not in _DECODERS:
+    kind = FIRST_KINDS.get(kind, kind)
+    if kind not in _CODECS:
         raise ValueError(f"{kind!r} is not a known kind of row")
-    row: Row = _DECODERS[kind].decode(text)
+    row = _CODECS[kind].decode(text)
     if key_of(row) != key:
         raise ValueError(f"the row {kind} {key!r} is about {key_of(row)!r}")
     return row

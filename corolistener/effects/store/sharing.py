@@ -20,14 +20,14 @@ TEXT_MOST = 16 * 1024 * 1024
 """Maximum size in bytes of the events after decompression."""
 
 
-class Newest(msgspec.Struct, frozen=True, tag=True):
+class Newest(msgspec.Struct, frozen=True, tag="Newest"):
     """Asks for the newest events."""
 
-    wanted: Wanted
-    most: int = MOST
+    wanted: Wanted = msgspec.field(name="wanted")
+    most: int = msgspec.field(name="most", default=MOST)
 
 
-class During(msgspec.Struct, frozen=True, tag=True):
+class During(msgspec.Struct, frozen=True, tag="During"):
     """A query for each node's events during an incident.
 
     For each node, the queried period starts when the node detected the incident, or when the node rejoined afterwards.
@@ -36,16 +36,16 @@ class During(msgspec.Struct, frozen=True, tag=True):
     - `codes`: the event codes that take priority if there are too many events.
     """
 
-    incident: str
-    ms: int | None
-    codes: tuple[str, ...]
+    incident: str = msgspec.field(name="incident")
+    ms: int | None = msgspec.field(name="ms")
+    codes: tuple[str, ...] = msgspec.field(name="codes")
 
 
-class At(msgspec.Struct, frozen=True, tag=True):
+class At(msgspec.Struct, frozen=True, tag="At"):
     """A query for the state of the cluster and of `vm` at `time`. Each node interprets `time` by its own clock."""
 
-    time: datetime
-    vm: str | None = None
+    time: datetime = msgspec.field(name="time")
+    vm: str | None = msgspec.field(name="vm", default=None)
 
 
 class Sent(msgspec.Struct, frozen=True, array_like=True):

@@ -1,0 +1,142 @@
+"""Encodes and decodes dataclasses under explicit field names, because a name on the wire or on disk is data.
+
+A Codec gets a table that declares each class with one word for each field:
+
+    term                 the field `term` is written as "term"
+    term=era             the field `era` is written as "term": the field was renamed in the code, and no byte has changed
+    term|chapter         as the first line; "chapter" is its name at protocol level 1, and is read too
+
+A class whose fields differ from its declaration is refused when a Codec is built, which is at import.
+"""
+
+import dataclasses
+import types
+from collections.abc import Callable, Mapping
+from typing import Any, Generic, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+
+T = TypeVar("T")
+Names = Mapping[type, str]
+
+
+class Name(NamedTuple):
+    """`written`: the name of the attribute `field` in the data. `first`: its name at protocol level 1, or ''."""
+
+    field: str
+    written: str
+    first: str
+
+
+class Shape(NamedTuple):
+    """How a type differs from what msgspec would make of it.
+
+    - `decoded`: the type that msgspec decodes.
+    - `read`: turns a value of `decoded` into the real value.
+    - `write`: turns the real value into one that msgspec encodes. Its second argument is True to add the first names.
+    """
+
+    decoded: Any
+    read: Callable[[Any], Any]
+    write: Callable[[Any, bool], Any]
+
+
+def _names(kind: type, declared: Names) -> tuple[Name, ...]:
+    """Return the declared names of a dataclass. Raises TypeError unless each of its fields has exactly one."""
+    found = tuple(map(_name, declared.get(kind, "").split()))
+    fields = [each.name for each in dataclasses.fields(kind)]
+    if sorted(each.field for each in found) != sorted(fields):
+        differing = sorted({each.field for each in found}.symmetric_difference(fields))
+        raise TypeError(f"{kind.__name__} differs from its names in the data by {differing}: see corolistener/wire/codec.py")
+    return found
+
+
+def _name(word: str) -> Name:
+    names, _, field = word.partition("=")
+    written, _, first = names.partition("|")
+    return Name(field or written, written, first)
+
+
+class Codec(Generic[T]):
+    """Converts between values of one type and bytes. `language` is `msgspec.json` or `msgspec.msgpack`."""
+
+    def __init__(self, kind: type[T], language: types.ModuleType, names: Names) -> None:
+        self._shape = _shape(kind, names) or _same(kind)
+        self._decoder, self._encoder = language.Decoder(self._shape.decoded), language.Encoder()
+
+    def plain(self, value: T, first_names: bool = False) -> Any:
+        """Return what msgspec encodes with the declared names. With `first_names`, a field may be there under two names."""
+        return self._shape.write(value, first_names)
+
+    def encode(self, value: T) -> bytes:
+        """Return the bytes of a value. Raises the errors of msgspec."""
+        data: bytes = self._encoder.encode(self.plain(value))
+        return data
+
+    def decode(self, data: bytes | str | msgspec.Raw) -> T:
+        """Return the value. Unknown fields are ignored, and missing fields get their default. Raises ValueError."""
+        value: T = self._shape.read(self._decoder.decode(data))
+        return value
+
+
+def _same(kind: Any) -> Shape:
+    return Shape(kind, lambda value: value, lambda value, first: value)
+
+
+def _shape(kind: Any, declared: Names) -> Shape | None:
+    """Return None if all names in this type equal their identifiers. msgspec then converts it alone, many times faster."""
+    if isinstance(kind, type) and dataclasses.is_dataclass(kind):
+        return _record(kind, declared)
+    origin, inner = get_origin(kind), get_args(kind)
+    found = [_shape(each, declared) for each in inner]
+    if not any(found):
+        return None
+    shapes = [shape or _same(each) for each, shape in zip(inner, found, strict=True)]
+    if origin in (Union, types.UnionType) and inner[1:] == (types.NoneType,):
+        decoded, read, write = shapes[0]
+        return Shape(
+            decoded | None,
+            lambda value: None if value is None else read(value),
+            lambda value, first: None if value is None else write(value, first),
+        )
+    if origin is not tuple:
+        raise TypeError(f"{kind}: fields with another name can only be inside of a tuple or of `X | None`")
+    decoded = types.GenericAlias(tuple, tuple(each.decoded for each in shapes))
+    if inner[-1] is ...:
+        _, read, write = shapes[0]
+        return Shape(decoded, lambda items: tuple(map(read, items)), lambda items, first: [write(one, first) for one in items])
+    return Shape(
+        decoded,
+        lambda items: tuple(each.read(one) for each, one in zip(shapes, items, strict=True)),
+        lambda items, first: [each.write(one, first) for each, one in zip(shapes, items, strict=True)],
+    )
+
+
+def _record(kind: type, declared: Names) -> Shape | None:
+    names, hints = _names(kind, declared), get_type_hints(kind)
+    inner = {name.field: shape for name in names if (shape := _shape(hints[name.field], declared)) is not None}
+    if not inner and all(name.written == name.field and not name.first for name in names):
+        return None
+    twice = [name for name in names if name.first]
+    # The name of today comes last, so that it wins.
+    keys = [(name.first, name.field) for name in twice] + [(name.written, name.field) for name in names]
+
+    def read(struct: Any) -> Any:
+        found = zip(keys, msgspec.structs.astuple(struct), strict=True)
+        values = {field: value for (_, field), value in found if value is not msgspec.UNSET}
+        for field in inner.keys() & values.keys():
+            values[field] = inner[field].read(values[field])
+        try:
+            return kind(**values)
+        except TypeError as error:  # a field without a default is missing
+            raise ValueError(str(error)) from None
+
+    def write(value: Any, first: bool) -> dict[str, Any]:
+        data = {}
+        for field, written, _ in names:
+            each = getattr(value, field)
+            data[written] = inner[field].write(each, first) if field in inner else each
+        return data | {name.first: data[name.written] for name in twice} if first else data
+
+    slots = [(key, inner[field].decoded if field in inner else hints[field], msgspec.UNSET) for key, field in keys]
+    return Shape(msgspec.defstruct(kind.__name__, slots), read, write)

@@ -1,0 +1,73 @@
+"""The names of the fields in ring messages and in the rows of the ledger, in the notation of wire/codec.
+
+A name that a release has written never changes and is never used for something else. tests/released checks that.
+"""
+
+from corolistener.core.model import config, edits, later, reports, rows, view, vm
+from corolistener.core.protocol import messages, requests
+
+NAMES: dict[type, str] = {
+    config.ConfigId: "version sha256",
+    config.NodeEntry: "id name address priority replication votes",
+    edits.PushText: "text",
+    edits.RevertTo: "version",
+    edits.AddNode: "address id name priority replication",
+    edits.EditNode: "id name priority replication",
+    edits.RemoveNode: "id",
+    edits.SetPriorities: "priorities",
+    edits.BumpVersion: "",
+    edits.AddNodes: "nodes",
+    later.Extra: "kind key text",
+    reports.Inventory: "instances|copies ended troubles complete at dormant undefined blocked saved",
+    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
+    reports.Trouble: "name why given_up elsewhere",
+    rows.Placed: "vm node generation to on frozen live tried asked later",
+    rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",
+    rows.Proven: "node boot kind by later",
+    rows.Maintenance: "node drained by incarnation later",
+    rows.Panic: "reason evidence at",
+    rows.Version: "seq term|chapter index opener",
+    rows.Rows: "placed known proven forgotten voided panic calm maintenance|excused recalled dismissed cluster owned extras",
+    view.RingId: "seq node",
+    view.Epoch: "seq step",
+    view.Arrival: "seq wall_s",
+    vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
+    vm.Capacity: "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks",
+    messages.Hello: (
+        "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
+        "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
+        "doubted heard weak relied_on stop_ms unattended first unable owner owned pid hypervisor later starting arrival "
+        "ring_wall_s"
+    ),
+    messages.Heartbeat: "ring count stored protocol",
+    messages.Released: "line",
+    messages.Absent: "ring node",
+    messages.Farewell: "",
+    messages.Verdict: "node incarnation",
+    messages.Refused: "node request code why",
+    messages.Offer: "config base cause nodes asked_by request harmless",
+    messages.ConfigRequest: "config of",
+    messages.ConfigContent: "config text",
+    messages.Stored: "config running",
+    messages.Unstored: "config why refused",
+    messages.Committed: "config base nodes watched asked_by request",
+    messages.Withdrawn: "config base why asked_by request",
+    messages.Term: "line base opener rows whole",
+    messages.Append: "at rows",
+    messages.Confirm: "node boot by",
+    messages.Alarm: "calm reason at",
+    messages.Granted: "node request where",
+    messages.Definition: "name definition text",
+    messages.DefinitionRequest: "of definitions",
+    messages.OpenLedger: "ring by",
+    messages.DutiesReleased: "pid",
+    messages.Able: "why unfenced",
+    requests.StartRequest: "name node",
+    requests.StopRequest: "name force",
+    requests.MoveRequest: "name to live",
+    requests.PolicyRequest: "name policy|wishes",
+    requests.Policy: "priority start_order together apart nodes managed",
+    requests.MaintenanceRequest: "node on drain leaving",
+    requests.FenceRequest: "node",
+    requests.ForgetRequest: "name",
+}
