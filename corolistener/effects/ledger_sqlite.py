@@ -23,8 +23,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-import msgspec
-
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled
@@ -56,6 +54,10 @@ class Damaged(Exception):
     """The file does not contain a ledger, or the ledger is corrupt."""
 
 
+class Unknown(Exception):
+    """The file is intact, but has a row that this version cannot read."""
+
+
 class LedgerFile:
     """The ledger in `directory`/ledger.sqlite. The file is opened on first use, and reopened after a failure.
 
@@ -81,9 +83,9 @@ class LedgerFile:
         cluster, not counting this node, still has the committed changes. Losing a replica counts as one failure, like the loss
         of a disk.
 
-        Raises ConfigError for a newer schema. Raises EffectError if reading fails and the file may exist, for example if
-        another process has locked it or the disk does not respond. Starting with an empty ledger in that case could discard
-        valid data.
+        Raises ConfigError for a newer schema or an unknown row. Raises EffectError if reading fails and the file may exist, for
+        example if another process has locked it or the disk does not respond. Starting with an empty ledger in that case could
+        discard valid data.
         """
         try:
             return self._guarded("recall", self._recall)
@@ -154,6 +156,7 @@ class LedgerFile:
             )
         if action.whole:
             db.execute("DELETE FROM ledger")
+        _rename_first_kinds(db)
         db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.absent(action.rows))
         changed = [rows.encode(row) for row in (*rows.present(action.rows), action.version)]
         db.executemany("INSERT OR REPLACE INTO ledger VALUES (?, ?, ?, ?)", [(*row, _sum(*row)) for row in changed])
@@ -188,7 +191,7 @@ class LedgerFile:
         if action.whole or not _beside(db)[0].file:
             self._serial = self._serial or secrets.token_hex(8)
             _put_beside(db, "marks", marks.encode(self._marks._replace(serial=self._serial)))
-        _put_beside(db, "heard", msgspec.json.encode(action.heard).decode())
+        _put_beside(db, "heard", rows.HEARD.encode(action.heard).decode())
 
     def close(self) -> None:
         """Close the file. May be called twice."""
@@ -244,7 +247,11 @@ class LedgerFile:
             why = f"a newer corolistener wrote it (schema {schema}, this one knows {SCHEMA}): upgrade corolistener"
             raise ConfigError(str(self.path), 0, why)
         db.execute(WAL).fetchall()
-        _examine(db)
+        try:
+            _examine(db)
+        except Unknown as error:
+            why = f"a newer corolistener wrote it ({error}): upgrade corolistener"
+            raise ConfigError(str(self.path), 0, why) from None
         return db
 
     def _create(self) -> None:
@@ -308,7 +315,7 @@ class LedgerFile:
 
 
 def _examine(db: sqlite3.Connection) -> None:
-    """Check the whole file. Raises Damaged if any part is corrupt."""
+    """Check the whole file. Raises Damaged if any part is corrupt, and Unknown."""
     told = db.execute("PRAGMA quick_check(1)").fetchone()[0]
     if told != "ok":
         raise Damaged(str(told).splitlines()[0])
@@ -317,18 +324,30 @@ def _examine(db: sqlite3.Connection) -> None:
 
 
 def _content(db: sqlite3.Connection) -> list[rows.Row]:
-    """Return all rows of the ledger. Raises Damaged if a row is corrupt."""
-    found = []
-    for kind, key, text, total in db.execute("SELECT kind, key, row, sum FROM ledger"):
-        try:
-            if _sum(kind, key, text) != total:
-                raise ValueError(f"the row {kind} {key!r} has a wrong checksum")
-            found.append(rows.decode(kind, key, text))
-        except (ValueError, TypeError, AttributeError, RecursionError) as error:
-            raise Damaged(str(error)) from error
+    """Return all rows of the ledger. Raises Damaged if a row is corrupt.
+
+    Raises Unknown if a row with a correct checksum cannot be read. Every replica may have that row, so the file must be kept.
+    """
+    stored = db.execute("SELECT kind, key, row, sum FROM ledger").fetchall()
+    for kind, key, text, total in stored:
+        if _sum(kind, key, text) != total:
+            raise Damaged(f"the row {kind} {key!r} has a wrong checksum")
+    try:
+        found = [rows.decode(kind, key, text) for kind, key, text, _ in stored]
+    except (ValueError, TypeError, AttributeError, RecursionError) as error:
+        raise Unknown(str(error)) from error
     if found and not any(isinstance(row, Version) for row in found):
         raise Damaged("it has no version")
     return found
+
+
+def _rename_first_kinds(db: sqlite3.Connection) -> None:
+    """Give the rows of the first release their kinds of today, so that a change can replace or remove them."""
+    for first, kind in rows.FIRST_KINDS.items():
+        for key, text in db.execute("SELECT key, row FROM ledger WHERE kind = ?", (first,)).fetchall():
+            db.execute(
+                "UPDATE ledger SET kind = ?, sum = ? WHERE kind = ? AND key = ?", (kind, _sum(kind, key, text), first, key)
+            )
 
 
 def _beside(db: sqlite3.Connection) -> tuple[marks.Marks, tuple[tuple[NodeId, Version], ...]]:
@@ -341,7 +360,7 @@ def _beside(db: sqlite3.Connection) -> tuple[marks.Marks, tuple[tuple[NodeId, Ve
             raise Damaged(f"the metadata row {name!r} has a wrong checksum")
         found[name] = text
     try:
-        heard = msgspec.json.decode(found.get("heard", "[]"), type=tuple[tuple[NodeId, Version], ...])
+        heard = rows.HEARD.decode(found.get("heard", "[]"))
         return marks.decode(found["marks"]) if "marks" in found else marks.Marks(), heard
     except (ValueError, TypeError, RecursionError) as error:
         raise Damaged(str(error)) from error

@@ -366,6 +366,23 @@ def test_a_newer_schema_is_refused_and_left_alone(tmp_path: Path) -> None:
     assert (tmp_path / NAME).read_bytes() == before
 
 
+@pytest.mark.parametrize("row", [("reservation", "1", "{}"), ("known", "1", '{"node":"one"}')])
+def test_an_intact_row_that_cannot_be_read_is_refused_and_left_alone(tmp_path: Path, row: tuple[str, str, str]) -> None:
+    """All replicas may have the row. If each put its file aside, the cluster would forget its VMs."""
+    from corolistener.effects.ledger_sqlite import _sum
+
+    written(tmp_path)
+    with sqlite3.connect(tmp_path / NAME) as db:
+        db.execute("REPLACE INTO ledger VALUES (?, ?, ?, ?)", (*row, _sum(*row)))
+    db.close()
+    before = (tmp_path / NAME).read_bytes()
+    file = LedgerFile(tmp_path)
+    for error, call in ((ConfigError, file.recall), (EffectError, lambda: file.write(record(at(9), FULL, whole=True)))):
+        with pytest.raises(error, match=r"a newer corolistener wrote it \(.+\): upgrade corolistener$"):
+            call()
+    assert ((tmp_path / NAME).read_bytes(), file.aside) == (before, [])
+
+
 def test_fields_of_a_newer_program_are_ignored_and_missing_ones_have_defaults(tmp_path: Path) -> None:
     from corolistener.effects.ledger_sqlite import _sum
 
