@@ -18,7 +18,7 @@ from corolistener.daemon import let_go
 from corolistener.daemon.notes import Log
 from corolistener.daemon.sdnotify import Notifier
 from corolistener.daemon.settings import Settings
-from corolistener.effects import places
+from corolistener.effects import places, state_format
 from corolistener.effects.confstore import Versions
 from corolistener.effects.hanging_call import started
 from corolistener.effects.local_node import node_here
@@ -72,6 +72,7 @@ def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
 
 def _here(settings: Settings) -> Here:
     corrected = places.prepare_state(settings.paths.state)
+    state_format.require(settings.paths.state)
     places.require_run(settings.paths.run)
     return Here(*find_local_node(settings), corrected)
 

@@ -29,6 +29,7 @@ from corolistener.coroconf.successor import validate_successor
 from corolistener.effects import files
 from corolistener.errors import ConfigError, EffectError, MissingError
 from corolistener.ids import NodeId
+from corolistener.wire.codec import Codec
 from corolistener.wire.pull import TEXT_MOST
 
 KEPT_MOST = 10
@@ -56,10 +57,14 @@ class Undone:
     to: int
     lost: tuple[NodeId, ...]
     at: float
+    format: int = 1
 
     @property
     def ms_ago(self) -> int:
         return max(0, int((time.time() - self.at) * 1000))
+
+
+_UNDONE = Codec(Undone, msgspec.json, {Undone: "version to lost at format"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,8 +126,8 @@ class Versions:
         """Return the rollback records of the saved versions, oldest first. Skips damaged records. Raises ConfigError."""
         target, found = self._target(), []
         for version in _kept_versions(target):
-            with contextlib.suppress(ConfigError, msgspec.DecodeError):
-                found.append(msgspec.json.decode(_readable(_kept_path(target, f"{version}.{UNDONE}"))[0], type=Undone))
+            with contextlib.suppress(ConfigError, ValueError):
+                found.append(_UNDONE.decode(_readable(_kept_path(target, f"{version}.{UNDONE}"))[0]))
         return found
 
     def record(self, undone: Undone) -> None:
@@ -133,7 +138,7 @@ class Versions:
         with self._writing("record") as target:
             if _kept_path(target, undone.version).exists():
                 path = _kept_path(target, f"{undone.version}.{UNDONE}")
-                _put(target, path, msgspec.json.encode(undone) + b"\n", files.Owner(FILE_MODE))
+                _put(target, path, _UNDONE.encode(undone) + b"\n", files.Owner(FILE_MODE))
 
     def keep_in_force(self) -> None:
         """If the file was edited manually, save the unedited content (`in_force`) under its version number.

@@ -8,11 +8,12 @@ requires no settings. A running daemon keeps the file locked, and removes it on 
 import fcntl
 import os
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 import msgspec
+
+from corolistener.wire.codec import Codec
 
 NAME = "held.json"
 
@@ -42,6 +43,11 @@ class Held:
     database: Mapping[str, str] = field(default_factory=dict)
     facts: Mapping[str, str] = field(default_factory=dict)
     """Values from the settings that are passed to every hook."""
+    format: int = 1
+
+
+_NAMES = "boot node run locks hook unit corosync_conf orderly_ms address prefix device invocation database facts format"
+_CODEC = Codec(Held, msgspec.json, {Held: _NAMES})
 
 
 class Claim:
@@ -58,7 +64,7 @@ class Claim:
             flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
             self._descriptor = os.open(self._path, flags, 0o600)
         fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        content = msgspec.json.encode(asdict(held))
+        content = _CODEC.encode(held)
         os.pwrite(self._descriptor, content, 0)
         os.ftruncate(self._descriptor, len(content))
 
@@ -83,9 +89,8 @@ def left(directory: str) -> Held | None:
         if os.fstat(descriptor).st_uid != os.geteuid():
             return None
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        said: dict[str, Any] = msgspec.json.decode(os.read(descriptor, 1 << 16), type=dict[str, Any])
-        return Held(**{each.name: said[each.name] for each in fields(Held) if each.name in said})
-    except (OSError, msgspec.DecodeError, TypeError):
+        return _CODEC.decode(os.read(descriptor, 1 << 16))
+    except (OSError, ValueError):
         return None
     finally:
         os.close(descriptor)

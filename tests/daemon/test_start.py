@@ -60,3 +60,14 @@ def test_a_missing_file_is_waited_for(path: Path, monkeypatch: pytest.MonkeyPatc
     calls.clear()
     assert start.awaited(settings, lambda: True) is None
     assert calls == ["looks", "releases"]
+
+
+def test_a_state_directory_of_a_newer_format(path: Path) -> None:
+    with pytest.raises(LookupError, match="it starts"):
+        main.run(str(path))
+    stamp = path.with_name("state") / "format"
+    assert stamp.read_text() == "1\n"
+    stamp.write_text("2\n")
+    with pytest.raises(ConfigError, match=r"state: a newer corolistener wrote this directory \(format 2, this one knows 1\)"):
+        main.run(str(path))
+    assert stamp.read_text() == "2\n"
