@@ -5,10 +5,18 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from corolistener.core.ledger import replication
+from corolistener.core.mastership import mastership
+from corolistener.core.membership.formation import form
 from corolistener.core.model.config import ConfigId
+from corolistener.core.model.edits import AddNode, AddNodes
 from corolistener.core.model.levels import FIRST, PROTOCOL
+from corolistener.core.model.rows import Rows
 from corolistener.core.model.view import Epoch, RingId
-from corolistener.core.protocol.messages import Heartbeat, Hello
+from corolistener.core.protocol.actions import Answer, Multicast
+from corolistener.core.protocol.events import ChangeAsked, RequestMade
+from corolistener.core.protocol.messages import Heartbeat, Hello, Term
+from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.script import Teller
@@ -70,3 +78,52 @@ def test_a_daemon_that_reports_no_level_has_the_first(message: Hello | Heartbeat
     fields = msgspec.msgpack.decode(data[HEAD:])
     del fields["protocol"]
     assert wire.decode(data[:HEAD] + msgspec.msgpack.encode(fields), MASTER) == replace(message, protocol=FIRST)
+
+
+@pytest.mark.parametrize(("level", "behind"), [(1, {2, 3}), (2, {3})])
+def test_beside_level_1_a_view_is_formed_as_level_1_does(level, behind):
+    """Node 2 has an older epoch but never left the view. Node 3 has restarted."""
+    hello = Hello(RING, (1, 2, 3), "boot", "run", Epoch(8, 1), ConfigId(), ConfigId(), (), view=(1, 2), protocol=2)
+    hellos = {1: hello, 2: replace(hello, epoch=Epoch(8, 0)), 3: replace(hello, epoch=Epoch(), view=(), protocol=level)}
+    assert form(hellos, RING).left_behind == behind
+
+
+@pytest.mark.parametrize(("level", "unable"), [(1, False), (2, True)])
+def test_beside_level_1_the_election_ignores_what_level_1_does_not_hear(level, unable):
+    s = state({"n1": 2, "n2": 2, "n3": level})
+    s.group.peers[MASTER] = replace(s.group.peers[MASTER], unable="no device")
+    assert mastership.candidates(s)[0].unable == unable
+
+
+@pytest.mark.parametrize("event", [RequestMade(7, ForgetRequest("web")), ChangeAsked(7, AddNodes((AddNode("192.0.2.9"),)))])
+def test_a_request_that_level_1_does_not_know_is_refused_at_once(event):
+    teller = Teller()
+    teller.play(["nodes 3", "install 1 n3", "boot", "settle"])
+    (answer,) = [each for each in teller.w.daemons[MASTER].pump.core.step(event, teller.w.heap.now) if isinstance(each, Answer)]
+    assert dict(answer.fields)["why"].endswith("upgrade all nodes first")
+
+
+def without_owner(node):
+    """Return the state of the first node before a term. Level 1 has written the ledger of `node`, which so has no owner."""
+    s = state({"n1": 2, "n2": 2, "n3": 2})
+    s.group.ledger_opened(s.replica.version, "ours", True)
+    s.group.peers[node] = replace(s.group.peers[node], owner="", owned=False)
+    s.replica.ledger.cluster, s.replica.ledger.owned = s.group.peers[MASTER].owner, s.group.peers[MASTER].owned
+    s.replica.close()
+    return s
+
+
+@pytest.mark.parametrize("node", [1, 3], ids=["opener", "member"])
+def test_a_ledger_that_level_1_wrote_is_replaced_although_its_version_is_the_newest(node):
+    s = without_owner(node)
+    replication.keep(s, s.lease.ends - 1)
+    (term,) = [each.message for each in s.out.take() if isinstance(each, Multicast)]
+    assert (term.whole, term.rows.cluster, term.rows.owned) == (True, "ours", True)
+
+
+@pytest.mark.parametrize(("node", "whole"), [(1, False), (3, False), (3, True)])
+def test_a_term_of_level_1_leaves_the_owner_on_the_disk(node, whole):
+    s = without_owner(node)
+    replication.term_delivered(s, 2, Term(s.group.epoch, s.replica.version, "another", Rows(), whole))
+    written = Rows.together(s.replica.unwritten)
+    assert (written.cluster, written.owned) == ("ours", True)

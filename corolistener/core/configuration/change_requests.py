@@ -16,12 +16,13 @@ from corolistener.core.model.edits import (
     RevertTo,
     SetPriorities,
 )
+from corolistener.core.model.levels import ADD_NODES_SINCE
 from corolistener.core.model.quorum import wholes
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import TEXT_MOST, Offer, Proposed, Refused, Stored, Unstored
-from corolistener.core.protocol.open_requests import unreachable
+from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
 from corolistener.ids import Instant, NodeId, Ticket
 
 QUEUE_MOST = 16
@@ -49,6 +50,9 @@ def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     """Send an operator request to the master. Refuse the request if there is no quorum or master, or its text is too long."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
+        return
+    if isinstance(event.change, AddNodes) and s.group.level < ADD_NODES_SINCE:
+        s.out.do(unknown_to_some(event.request, "add several nodes at once"))
         return
     if isinstance(event.change, PushText) and len(event.change.text) > TEXT_MOST:
         why = f"{len(event.change.text)} bytes are too many for a corosync.conf: {TEXT_MOST} at most"

@@ -14,6 +14,7 @@ from corolistener.core.ledger import witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
+from corolistener.core.model.levels import OWNER_SINCE
 from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, same_term
 from corolistener.core.protocol.actions import Multicast, Record
 from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
@@ -152,7 +153,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     present = tuple(node for node in s.group.present if node in replica.ledger.proofs)
     for node in present:
         _log_if_refuted(s, replica.ledger.proofs[node])
-    replica.take(Rows(known=_announced(s), voided=present, cluster=replica.ledger.cluster or message.opener))
+    replica.take(_owned(s, Rows(known=_announced(s), voided=present), message.opener))
     if replica.doubt:
         replica.doubt, replica.whole = "", True
         replica.nothing_unwritten()
@@ -164,6 +165,21 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     owner, owned = replica.ledger.cluster, replica.ledger.owned
     s.group.ledger_opened(replica.version, owner, owned)
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
+
+
+def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
+    """Return the rows with the ledger's owner. A new ledger is named after the daemon that opens its first term.
+
+    A ledger that protocol level 1 has written or sent has no owner. It gets the owner that the other members know. Otherwise
+    members of one cluster would become strangers to each other (core/ledger/witnesses).
+    """
+    ledger = s.replica.ledger
+    if ledger.cluster:
+        return replace(rows, cluster=ledger.cluster, owned=ledger.owned)
+    peers = (s.group.peers[node] for node in s.group.present)
+    known = ((peer.owned, peer.owner) for peer in peers if peer.owner and not peer.doubt)
+    owned, owner = max(known, default=(False, opener))
+    return replace(rows, cluster=owner, owned=owned)
 
 
 def _log_if_refuted(s: LedgerScope, proof: Proven) -> None:
@@ -273,9 +289,11 @@ def _open(s: LedgerScope, now: Instant) -> None:
     newest = max(versions.values())
     if s.me != min(node for node, version in versions.items() if version == newest):
         return
-    whole = any(version != newest for version in versions.values())
+    # Equal versions have different owners and rows if protocol level 1 has written one of them.
+    owners = {group.peers[node].owner for node in versions if group.peers[node].protocol >= OWNER_SINCE}
+    whole = any(version != newest for version in versions.values()) or (newest != NOTHING and len(owners) > 1)
     replica.opening = group.epoch
-    rows = replica.ledger.rows() if whole else EMPTY
+    rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
     term = Term(group.epoch, replica.version, s.config.incarnation, rows, whole)
     s.out.do(Multicast(term))
 

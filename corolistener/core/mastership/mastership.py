@@ -10,6 +10,7 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model.config import CloudAddress, NodeEntry
+from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
 from corolistener.core.protocol.events import Outcome
@@ -30,12 +31,12 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     The current master stays eligible if its corosync.conf was edited by hand without a version change, because the master
     itself will give the edited file a new version.
     """
-    found = []
+    found, agreed = [], s.group.level >= UNABLE_SINCE
     for node in s.group.present:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
         file = s.in_force.file if edited else peer.file
-        found.append(Candidate(node, s.entry(node), file, peer.disallowed, bool(peer.unable)))
+        found.append(Candidate(node, s.entry(node), file, peer.disallowed, agreed and bool(peer.unable)))
     return tuple(found)
 
 
@@ -88,7 +89,7 @@ def choose(s: MastershipScope) -> Facts:
 
 def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
-    return tuple(s.entry(node) for node in s.group.pending)
+    return tuple(s.entry(node) for node in s.group.pending) if s.group.level >= UNABLE_SINCE else ()
 
 
 def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:

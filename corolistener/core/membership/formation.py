@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from corolistener.core.membership import doubts
 from corolistener.core.model.config import ConfigId, NodeEntry
-from corolistener.core.model.levels import FIRST
+from corolistener.core.model.levels import FIRST, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
@@ -178,6 +178,8 @@ def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[No
     two harmless causes. First, a restarted daemon has no epoch until it has received the vote counts. Second, the epoch can
     advance while a Hello is in flight.
     """
+    if any(hello.protocol < STAYING_SINCE for hello in hellos.values()):
+        return frozenset()  # all members must compute the same view
     views = [hellos[node].view for node in current]
     return frozenset(
         n for n, hello in hellos.items() if not hello.lease_expired and all(n in view for view in (hello.view, *views))

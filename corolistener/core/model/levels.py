@@ -10,3 +10,11 @@ PROTOCOL = 2
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/speech)."""
+OWNER_SINCE = 2
+"""The first level that stores the ledger's owner. Level 1 drops the owner, and all fields of rows that it does not know."""
+STAYING_SINCE = 2
+"""The first level at which a node that never left the view does not count as left behind (core/membership/formation)."""
+UNABLE_SINCE = 2
+"""The first level whose election considers unable members and restarting replicas (core/mastership/election)."""
+FORGET_SINCE = ADD_NODES_SINCE = 2
+"""The first level that knows `ForgetRequest` and `AddNodes`."""

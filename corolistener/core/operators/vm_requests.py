@@ -6,6 +6,7 @@ from typing import assert_never
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
+from corolistener.core.model.levels import FORGET_SINCE
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators.scope import OperatorsScope
@@ -16,7 +17,7 @@ from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
-from corolistener.core.protocol.open_requests import unreachable
+from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     FenceRequest,
@@ -45,6 +46,9 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     """Send an operator request from this node to all members. Refuse the request if there is no quorum or no master."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
+        return
+    if isinstance(event.body, ForgetRequest) and s.group.level < FORGET_SINCE:
+        s.out.do(unknown_to_some(event.request, "forget a VM"))
         return
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out

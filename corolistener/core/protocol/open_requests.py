@@ -17,6 +17,12 @@ def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | N
     return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
 
 
+def unknown_to_some(number: int, what: str) -> Answer:
+    """Return an answer that rejects a request because a member has too low a protocol level."""
+    why = f"a member runs an older version of corolistener, which cannot {what}: upgrade all nodes first"
+    return Answer(number, True, "refused", (("why", why),))
+
+
 @dataclass(slots=True)
 class OpenRequests:
     """Requests that were made at this node and have no final answer yet.
