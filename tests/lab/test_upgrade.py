@@ -1,63 +1,133 @@
-"""Two versions beside each other: a cluster with VMs is upgraded from the previous release, node by node, and goes back."""
+"""Versions beside each other: a cluster with VMs is upgraded from each release, node by node, and loses nodes meanwhile."""
 
-import subprocess
-import sys
-import tempfile
-from collections.abc import Iterator
+import json
 from pathlib import Path
 
 import pytest
+from released.trees import RELEASES, tree
 
 from lab.machine import CHECKOUT
 from lab.node import Node
-from lab.stories import PATIENT, masters_in_log, noted, settled
+from lab.stories import PATIENT, masters_in_log, noted, settled, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
-FIRST_PACKAGED = "900af38"
-"""Stands for the previous release until `scripts/release` has made a tag."""
+FIRST, SECOND = "fcaa2b9", "8fce17c4"
 
 
-def git(*args: str) -> subprocess.CompletedProcess[bytes]:
-    return subprocess.run(["git", "-C", str(CHECKOUT), *args], capture_output=True, check=False, timeout=120)
+def built(commit: str) -> Path:
+    return tree(commit) or pytest.skip(f"this checkout has no history with {commit}")
 
 
-@pytest.fixture
-def previous(machine_can: None) -> Iterator[Path]:
-    """Build the previous release from the repository, with its own bindings. It uses the libraries of this environment."""
-    name = git("describe", "--abbrev=0", "--match=v*", "HEAD^").stdout.decode().strip() or FIRST_PACKAGED
-    archive = git("archive", "--prefix=source/", name)
-    if archive.returncode:
-        pytest.skip(f"this checkout has no history with {name}")
-    # Not in /tmp, because each node has its own.
-    with tempfile.TemporaryDirectory(prefix=".venv.", dir=CHECKOUT) as work:
-        subprocess.run(["tar", "-x", "-C", work], input=archive.stdout, check=True, timeout=120)
-        install = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-build-isolation", "--no-index"]
-        subprocess.run([*install, "--target", f"{work}/lib", f"{work}/source"], check=True, timeout=900)
-        yield Path(work, "lib")
+@pytest.fixture(params=RELEASES)
+def previous(request: pytest.FixtureRequest, machine_can: None) -> Path:
+    return built(request.param)
+
+
+def cluster_of(release: Path):
+    """The first release does not know the setting migrate_tls."""
+    return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None})
 
 
 def switch(made: Vms, node: Node, release: Path | None) -> None:
     """Restart a node's daemon as another version, as the package does. None: this version."""
-    connected = len(noted(node, "hypervisor-connected"))
+    connected, master = len(noted(node, "hypervisor-connected")), made.node(status(node)["master"])
     node.cli("prepare-restart")
     node.stop_daemon()
     node.release = release
     node.start_daemon(supervised=True)
     wait_for(lambda: len(noted(node, "hypervisor-connected")) > connected and made.capable(node), f"{node.name} is back")
-    settled(made.cluster, made.on[0])
+    settled(made.cluster, master)
     loaded = node.run(["sh", "-c", "cat /proc/[0-9]*/maps 2>/dev/null | grep corosync/_cpg"]).stdout
     assert f"{release or CHECKOUT}/corolistener/" in loaded
 
 
+def one_ledger(made: Vms) -> None:
+    """Wait until all nodes that are on have stored the same version of the ledger."""
+
+    def same() -> bool:
+        seen = [status(node).get("ledger", {}) for node in made.on]
+        return len({each.get(key) for each in seen for key in ("version", "stored")}) == 1 and all(map(made.capable, made.on))
+
+    wait_for(same, "all have one version of the ledger")
+
+
+def listed(node: Node) -> dict[str, int]:
+    return {each["name"]: each["node"] for each in json.loads(node.cli("vm", "list", "--json").stdout)}
+
+
+@pytest.mark.parametrize("lost", [pytest.param(3, id="old-master"), pytest.param(1, id="new-master", marks=pytest.mark.long)])
+def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int) -> None:
+    with cluster_of(previous) as made:
+        n1, n2, n3 = made.cluster.nodes
+        victim, old = (n3, n1) if lost == 3 else (n1, n3)
+        made.start("web", victim)
+        switch(made, n2, None)
+        made.start("db", n2)  # an old master adopts the VM of a new member
+        one_ledger(made)
+        victim.power_off()
+        made.runs_on("web", n2, old)
+        assert made.proofs(victim) == {"agent"}
+        one_ledger(made)
+        assert made.witness.running_on("db") == [n2.name]
+        assert not [line for node in made.cluster.nodes for code in ("bad-message", "vm-frozen") for line in noted(node, code)]
+
+
+@pytest.mark.long
+def test_a_new_node_dies_after_the_upgrade(previous: Path) -> None:
+    """The nodes get their ledgers' owner at different times. The two that are left must not be strangers to each other."""
+    with cluster_of(previous) as made:
+        n1, n2, n3 = made.cluster.nodes
+        switch(made, n1, None)
+        made.start("web", n2)
+        for node in (n2, n1, n3):
+            switch(made, node, None)
+        assert len({status(node)["ledger"]["owner"] for node in made.on}) == 1
+        n2.power_off()
+        made.runs_on("web", n1, n3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lost", [2, 3])
+def test_a_node_dies_among_three_versions(machine_can: None, lost: int) -> None:
+    """The two releases misread each other, so the master has this version."""
+    with cluster_of(built(FIRST)) as made:
+        victim = made.node(lost)
+        made.start("web", victim)
+        switch(made, made.node(1), None)
+        switch(made, made.node(2), built(SECOND))
+        victim.power_off()
+        made.runs_on("web", *made.on)
+
+
+@pytest.mark.long
+def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
+    with cluster_of(previous) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n2)
+        n1.cli("maintenance", "3", "on")
+        one_ledger(made)
+        for node in made.cluster.nodes:
+            node.power_off()
+        for node in made.cluster.nodes:
+            node.release = None
+            node.power_on()
+            node.start_all(pull=False)
+        made.runs_on("web", n2)
+        assert listed(n3) == {"web": 2}
+        assert [each["id"] for each in json.loads(n1.cli("node", "list", "--json").stdout) if each["maintenance"]] == [3]
+        assert not [line for node in made.cluster.nodes for line in noted(node, "ledger-damaged")]
+
+
+@pytest.mark.long
 def test_upgrade_node_by_node_and_back(previous: Path) -> None:
-    with vms(fencing=PATIENT, release=previous) as made:
+    with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n1)
         settled(made.cluster, n1)
         service = n1.service_log()
         switch(made, n3, None)
-        made.start("db", n3)  # an old master adopts the VM of a new member
+        made.start("db", n3)
         paused = len(made.witness.intervals(state="paused"))
         for node, release in ((n2, None), (n1, None), (n3, previous), (n2, previous), (n1, previous), (n1, None)):
             switch(made, node, release)
@@ -68,7 +138,5 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
         n1.cli("node", "edit", "3", "--priority", "1")  # a new master changes the file of old members
         n1.power_off()
         made.runs_on("web", n2, n3)  # an old master continues the ledger of a new one
-        for node in (n3, n2):  # the final audit uses this version's commands, which need this version's daemon
-            switch(made, node, None)
         for code in ("disallowed", "bad-message"):
             assert not [line for node in made.cluster.nodes for line in noted(node, code)]

@@ -33,7 +33,11 @@ def settings(nodes: Iterable[int], timing: Mapping[str, int], **sections: dict[s
     agents = [agent(*nodes, options={"plug": "{node}", "passwd": PASSWORD}, then="off")]
     fencing = {**timing, "agent": agents, **sections.pop("fencing", {})}
     vms = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False, "shared_storage": [SHARED], **sections.pop("vms", {})}
-    return {"vms": vms, "fencing": {key: value for key, value in fencing.items() if value is not None}, **sections}
+    return {"vms": _set(vms), "fencing": _set(fencing), **sections}
+
+
+def _set(section: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in section.items() if value is not None}
 
 
 def cared_for(nodes: Iterable[Node], *names: str) -> None:

@@ -1,0 +1,113 @@
+"""Today's daemon understands what each release sends to other nodes, and each release understands today's answer."""
+
+import json
+import zlib
+from dataclasses import replace
+
+import msgspec
+import pytest
+from released.growth import lost, releases_with
+from released.record_peers import FILE, KEYS, SECRET
+from released.trees import HERE
+
+from corolistener.core.model.rows import Version
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.events import Delivered
+from corolistener.core.protocol.messages import Heartbeat, Hello
+from corolistener.effects.store import sharing
+from corolistener.engine.speech import Speech
+from corolistener.wire import ports, pull, ring
+
+unpacked = msgspec.msgpack.decode
+
+
+def frames(path):
+    return {name: bytes.fromhex(data) for name, data in json.loads(path.read_text()).items()}
+
+
+FIRST = {name.split()[0]: data for name, data in frames(HERE / "fcaa2b9/ring.json").items()}
+
+
+@releases_with("ring.json")
+def test_every_field_of_every_message_is_read_and_written(recorded):
+    """Each field has a value other than its default, so a field that is not read is missed too."""
+    for name, data in frames(recorded).items():
+        again = ring.encode(ring.decode(data, 1))
+        assert again[:4] == data[:4], name
+        assert list(lost(unpacked(data[4:]), unpacked(again[4:]), name)) == []
+
+
+def test_level_2_gets_no_first_names():
+    for name, data in frames(HERE / "8fce17c4/ring.json").items():
+        again = ring.encode(ring.decode(data, 1), first_names=False)
+        assert list(lost(unpacked(data[4:]), unpacked(again[4:]), name)) == []
+        assert b"chapter" not in again
+
+
+def test_the_first_names_mean_the_same():
+    fields = unpacked(FIRST["1"][4:])
+    hello = ring.decode(FIRST["1"], 1)
+    assert hello.ledger.term == fields["ledger"]["chapter"] != 0
+    assert hello.inventory.instances[0].rogue
+    for first, field, other in (("lapsed", "lease_expired", "held_resources"), ("dirty", "held_resources", "lease_expired")):
+        hello = ring.decode(FIRST["1"][:4] + msgspec.msgpack.encode({**fields, first: False}), 1)
+        assert (getattr(hello, field), getattr(hello, other)) == (False, True)
+    assert ring.decode(FIRST["18"], 1).rows.maintenance[0].drained
+
+
+@pytest.mark.parametrize("queued_first", [False, True])
+@pytest.mark.parametrize("number", sorted(set(FIRST) - {"2"}))
+def test_a_daemon_of_level_1_gets_its_names(number, queued_first):
+    speech, message = Speech(1), ring.decode(FIRST[number], 1)
+    steps = [lambda: speech.taken(Delivered(2, Heartbeat(RingId(4, 1), 1)), 0), lambda: speech.say(message)]
+    for step in steps[::-1] if queued_first else steps:
+        step()
+    assert list(lost(unpacked(FIRST[number][4:]), unpacked(speech.next(0).data[4:]))) == []
+
+
+def test_heartbeats_have_the_first_names_only_beside_level_1():
+    speech, beat = Speech(1), Heartbeat(RingId(4, 1), 1, Version(13, 10, 11))
+    hello: Hello = ring.decode(FIRST["1"], 1)
+    for level, chapter in ((1, 10), (2, None)):
+        speech.taken(Delivered(2, replace(hello, protocol=level)), 0)
+        speech.say(beat)
+        assert unpacked(speech.next(0).data[4:])["stored"].get("chapter") == chapter
+
+
+@releases_with("peers.json")
+def test_config_pull(recorded):
+    found = {name: data[pull.LENGTH_BYTES :] for name, data in frames(recorded).items()}
+    greeting, question = pull.read_greeting(found["greeting"]), pull.read_question(found["question"])
+    assert question.token_id == pull.token_id(SECRET)
+    assert pull.authentic(question, SECRET, greeting)
+    assert pull.verified(pull.read_reply(found["answer"]), SECRET, greeting, question) == (pull.File(*FILE), KEYS)
+    assert pull.read_reply(found["refusal"]) == pull.Refusal("bad-key", "no")
+    answer = pull.answer(SECRET, greeting, question, pull.File(*FILE), KEYS)
+    old = pull.read_reply(found["answer"])
+    assert (answer.keys, list(lost(unpacked(old.file), unpacked(answer.file)))) == (old.keys, [])
+    for name, today in (("greeting", greeting), ("question", question), ("answer", old)):
+        assert list(lost(unpacked(found[name]), unpacked(pull.frame(today)[pull.LENGTH_BYTES :]), name)) == []
+
+
+def test_the_other_purposes_of_config_pull():
+    found = {name: data[pull.LENGTH_BYTES :] for name, data in frames(HERE / "8fce17c4/peers.json").items()}
+    greeting, question = pull.read_greeting(found["greeting"]), pull.read_question(found["whole question"])
+    answer = pull.read_reply(found["whole answer"])
+    assert pull.authentic(question, SECRET, greeting)
+    assert (question.settings, question.events, question.leaver) == (True, b"?", 3)
+    assert pull.newcomer_in(question) == pull.Newcomer(
+        ring=("192.0.2.4",), own=("192.0.2.5",), name="n4", corosync="3.1.7", clock_ms=9
+    )
+    assert pull.rotation_in(question, SECRET, greeting) == pull.Rotation(pull.Step.OFFER, KEYS)
+    file, _ = pull.verified(answer, SECRET, greeting, question)
+    assert (file.clock_ms, file.hears) == (5, (1, 3))
+    assert pull.settings_in(answer, SECRET, greeting, question) == b"settings"
+    assert pull.events_in(answer, SECRET, greeting, question) == b"events"
+
+
+def test_ports_and_queries_of_events():
+    found = frames(HERE / "8fce17c4/peers.json")
+    again = {"ports": ports.encode(ports.decode(found["ports"]))}
+    again |= {name: sharing.encoded(unpacked(found[name], type=sharing.Question)) for name in ("newest", "during", "at")}
+    again["sent"], found["sent"] = msgspec.msgpack.encode(sharing.received(found["sent"])), zlib.decompress(found["sent"])
+    assert [place for name, data in again.items() for place in lost(unpacked(found[name]), unpacked(data), name)] == []

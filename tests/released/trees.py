@@ -1,0 +1,36 @@
+"""The releases, and their source trees from the history of this repository."""
+
+import fcntl
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+CHECKOUT = HERE.parents[1]
+RELEASES = sorted(each.parent.name for each in HERE.glob("*/ring.json"))
+"""The commits that count as released. Each has a directory of what it wrote."""
+
+
+def tree(commit: str) -> Path | None:
+    """Return the source of a commit with its bindings built in place, or None if this checkout lacks the commit.
+
+    It runs with the libraries of this environment. It is kept in .venv, because each node of the lab has its own /tmp.
+    """
+    place = CHECKOUT / ".venv/releases" / commit
+    place.parent.mkdir(exist_ok=True)
+    with place.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if place.exists():
+            return place
+        archive = subprocess.run(["git", "-C", CHECKOUT, "archive", commit], capture_output=True, check=False, timeout=120)
+        if archive.returncode:
+            return None
+        work = place.with_suffix(".new")
+        shutil.rmtree(work, ignore_errors=True)
+        work.mkdir()
+        subprocess.run(["tar", "-x", "-C", work], input=archive.stdout, check=True, timeout=120)
+        build = [sys.executable, "setup.py", "-q", "build_ext", "--inplace"]
+        subprocess.run(build, cwd=work, env={**os.environ, "CFLAGS": "-O0 -g0"}, capture_output=True, check=True, timeout=900)
+        return work.rename(place)
