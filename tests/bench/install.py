@@ -1,6 +1,7 @@
 """Measures the way from three Debian hosts with the packages to a cluster that holds an address, beside pcs."""
 
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -24,6 +25,7 @@ PACKAGES_NOTE = "Packages: without recommended ones, on a minimal Debian with sy
 def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
     """Return the figures."""
     ours, theirs, ready = list[float](), list[float](), list[float]()
+    subprocess.run([CHECKOUT / "scripts/setup", "hosts"], stdout=sys.stderr, check=True)
     with tempfile.TemporaryDirectory() as directory:
         progress("the package is built")
         package = Path(subprocess.check_output([CHECKOUT / "scripts/package", directory], text=True).strip())

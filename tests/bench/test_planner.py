@@ -3,6 +3,7 @@
 import json
 import subprocess
 
+import pytest
 from lab.cluster import CHECKOUT
 
 from bench import planner
@@ -18,6 +19,7 @@ def test_every_cluster_is_what_it_says() -> None:
         assert (bool(result.placements), bool(result.owed)) == (placed, owed), kind
 
 
+@pytest.mark.long
 def test_as_people_type_it() -> None:
     argv = [CHECKOUT / "scripts" / "bench", "planner", "--rounds", "1", "--json"]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=300, check=True)

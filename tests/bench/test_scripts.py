@@ -39,6 +39,7 @@ def have_shape(parts: tuple[str, ...], names: tuple[str, ...]) -> None:
     assert all(figure["values"] for figure in figures.values())
 
 
+@pytest.mark.long
 def test_every_figure_has_its_shape() -> None:
     names = (
         "node killed: quorum callback → address on the device",
@@ -57,6 +58,7 @@ def test_every_figure_has_its_shape() -> None:
     have_shape(WITHOUT_VMS, names)
 
 
+@pytest.mark.long
 def test_every_figure_about_vms_has_its_shape() -> None:
     if reason := hypervisor.cannot():
         pytest.skip(f"no VMs here: {reason}")

@@ -1,8 +1,11 @@
 """The simulator part of scripts/bench with a small cluster. The measured time is not checked."""
 
+import pytest
+
 from bench import swarm
 
 
+@pytest.mark.long
 def test_what_is_killed_is_started_elsewhere() -> None:
     made = swarm.world(nodes=10, vms=30, killed=3)
     took, placed, running = swarm.played(made)
