@@ -1,0 +1,69 @@
+"""Which tests with real nodes are in the gate: at least one story for each capability. All others are marked `long`.
+
+An entry is a file of tests/lab without `test_`, alone or with the names of tests. A parameter can still be marked `long`.
+"""
+
+import pytest
+
+STORIES = {
+    "bindings": ["bindings", "bindings_cmap"],
+    "votequorum": ["bindings_votequorum info_of_nodes a_quorum_device_makes_quorum_while_it_is_polled"],
+    "corosync's own verdict on a file": ["oracle"],
+    "takeover": [
+        "takeover the_masters_node_dies the_masters_link_is_cut a_planned_stop_hands_over kill_9_of_the_masters_daemon",
+        "ability an_heir_that_cannot_write_is_passed_over",
+    ],
+    "cloud IP": ["world somebody_removes_the_address an_ipv6_cloud_ip"],
+    "quorum": ["claims the_smaller_part_of_a_cold_start_does_nothing"],
+    "service": ["service_bounds without_good_settings_the_daemon_lets_go_and_says_so"],
+    "command line": ["cli list status check_on_healthy_nodes misuse"],
+    "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
+    "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
+    "installation": ["init three_fresh_machines", "import"],
+    "key rotation": ["rotate a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation"],
+    "ledger": [
+        "ledger the_ledger_outlives_a_killed_daemon_and_a_loss_of_all_power",
+        "ledger a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human",
+        "backup a_restored_state_directory_makes_no_vm_forgotten",
+    ],
+    "fence agents": ["fence"],
+    "proofs": [
+        "vms a_node_is_killed_and_its_agent_proves_it the_agent_hangs_and_the_watchdogs_deadline_proves_it",
+        "vms without_a_proof_nothing_starts_until_an_operator_confirms",
+    ],
+    "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
+    "requests about VMs": [
+        "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",
+        "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
+    ],
+    "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
+    "identity of VMs": ["identity two_vms_of_one_name_are_told_and_neither_is_touched"],
+    "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
+    "the manager's hooks": ["relocate_hook"],
+    "database": [
+        "database_hook the_primary_moves_in_order_and_loses_nothing",
+        "database under_asynchronous_replication_the_loss_is_counted_and_shown",
+    ],
+    "history": ["history any_node_shows_the_events_of_all_that_can_be_reached"],
+    "client library": ["client the_examples_print_what_the_documents_show barriers admin_calls"],
+    "cman's commands": ["votes a_converted_cluster_starts_and_is_administered"],
+    "staged shutdown": ["staged_shutdown a_withdrawn_request_is_announced_and_the_node_stays"],
+    "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade"],
+    "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
+}
+IN_GATE = {
+    (f"test_{file}.py", f"test_{name}" if name else "")
+    for entries in STORIES.values()
+    for file, *names in map(str.split, entries)
+    for name in names or [""]
+}
+GUESTS = {"test_network_guest.py", "test_shutdown_systemd.py", "test_watchdog_guest.py", "test_watchdog_systemd.py"}
+
+
+def mark(item: pytest.Function) -> None:
+    """Mark a test of tests/lab with `hosts` and `long`, where they apply."""
+    file = item.path.name
+    if file in GUESTS or {"rack", "package"} & set(item.fixturenames):
+        item.add_marker("hosts")
+    if not {(file, ""), (file, item.originalname)} & IN_GATE:
+        item.add_marker("long")
