@@ -12,6 +12,7 @@ A class whose fields differ from its declaration is refused when a Codec is buil
 import dataclasses
 import types
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -117,26 +118,28 @@ def _record(kind: type, declared: Names) -> Shape | None:
     inner = {name.field: shape for name in names if (shape := _shape(hints[name.field], declared)) is not None}
     if not inner and all(name.written == name.field and not name.first for name in names):
         return None
-    twice = [name for name in names if name.first]
     # The name of today comes last, so that it wins.
-    keys = [(name.first, name.field) for name in twice] + [(name.written, name.field) for name in names]
-
-    def read(struct: Any) -> Any:
-        found = zip(keys, msgspec.structs.astuple(struct), strict=True)
-        values = {field: value for (_, field), value in found if value is not msgspec.UNSET}
-        for field in inner.keys() & values.keys():
-            values[field] = inner[field].read(values[field])
-        try:
-            return kind(**values)
-        except TypeError as error:  # a field without a default is missing
-            raise ValueError(str(error)) from None
-
-    def write(value: Any, first: bool) -> dict[str, Any]:
-        data = {}
-        for field, written, _ in names:
-            each = getattr(value, field)
-            data[written] = inner[field].write(each, first) if field in inner else each
-        return data | {name.first: data[name.written] for name in twice} if first else data
-
+    keys = [(name.first, name.field) for name in names if name.first] + [(name.written, name.field) for name in names]
     slots = [(key, inner[field].decoded if field in inner else hints[field], msgspec.UNSET) for key, field in keys]
-    return Shape(msgspec.defstruct(kind.__name__, slots), read, write)
+    return Shape(msgspec.defstruct(kind.__name__, slots), partial(_read, kind, keys, inner), partial(_write, names, inner))
+
+
+def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], struct: msgspec.Struct) -> Any:
+    found = zip(keys, msgspec.structs.astuple(struct), strict=True)
+    values = {field: value for (_, field), value in found if value is not msgspec.UNSET}
+    for field in inner.keys() & values.keys():
+        values[field] = inner[field].read(values[field])
+    try:
+        return kind(**values)
+    except TypeError as error:  # a field without a default is missing
+        raise ValueError(str(error)) from None
+
+
+def _write(names: tuple[Name, ...], inner: dict[str, Shape], value: Any, with_first: bool) -> dict[str, Any]:
+    data = {}
+    for field, written, first in names:
+        each = getattr(value, field)
+        data[written] = inner[field].write(each, with_first) if field in inner else each
+        if first and with_first:
+            data[first] = data[written]
+    return data

@@ -289,13 +289,18 @@ def _open(s: LedgerScope, now: Instant) -> None:
     newest = max(versions.values())
     if s.me != min(node for node, version in versions.items() if version == newest):
         return
-    # Equal versions have different owners and rows if protocol level 1 has written one of them.
-    owners = {group.peers[node].owner for node in versions if group.peers[node].protocol >= OWNER_SINCE}
-    whole = any(version != newest for version in versions.values()) or (newest != NOTHING and len(owners) > 1)
+    whole = _differ(s, versions)
     replica.opening = group.epoch
     rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
     term = Term(group.epoch, replica.version, s.config.incarnation, rows, whole)
     s.out.do(Multicast(term))
+
+
+def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
+    """Return True if the members' ledgers differ. If level 1 has written one, it lacks the owner and fields of rows."""
+    peers = s.group.peers
+    owners = {peers[node].owner for node in versions if versions[node] != NOTHING and peers[node].protocol >= OWNER_SINCE}
+    return len(set(versions.values())) > 1 or len(owners) > 1
 
 
 def _write(s: LedgerScope, now: Instant) -> None:
