@@ -102,8 +102,12 @@ def _shape(kind: Any, declared: Names) -> Shape | None:
         )
     if origin is not tuple:
         raise TypeError(f"{kind}: fields with another name can only be inside of a tuple or of `X | None`")
+    return _tuple(shapes)
+
+
+def _tuple(shapes: list[Shape]) -> Shape:
     decoded = types.GenericAlias(tuple, tuple(each.decoded for each in shapes))
-    if inner[-1] is ...:
+    if shapes[-1].decoded is ...:
         _, read, write = shapes[0]
         return Shape(decoded, lambda items: tuple(map(read, items)), lambda items, first: [write(one, first) for one in items])
     return Shape(
