@@ -7,13 +7,15 @@ reach each other, but both reach a third node. corosync cannot form a stable rin
 
 import asyncio
 import contextlib
+import threading
 import time
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 
 from corolistener.core.protocol.link_events import Linked, LinksSurveyed
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
-from corolistener.effects.hanging_call import detached
+from corolistener.effects.hanging_call import detached, started
 from corolistener.effects.pull import Answered
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
@@ -21,6 +23,8 @@ from corolistener.ids import NodeId
 BUSY_S, AGAIN_S = 1.0, 0.01
 """BUSY_S: the total seconds for retrying a request while corosync is busy. AGAIN_S: the seconds between two attempts."""
 LOOK_S = 1.0
+FRESH_S, STALE_S = 0.5, 30.0
+"""FRESH_S: the seconds that another node's request waits for corosync. STALE_S: the maximum age of the links sent instead."""
 PREFIX = "stats.knet.node"
 
 
@@ -53,6 +57,40 @@ def _connected(counters: Cmap, key: str) -> bool:
 async def linked(node: NodeId) -> bool:
     """Return whether knet has a connected link to the node. Raises EffectError if corosync does not report the link state."""
     return node in await detached(linked_nodes)
+
+
+class RecentLinks:
+    """A callable that returns this node's links for the surveys of other nodes, even while corosync is busy. Thread-safe.
+
+    corosync answers no client while it forms a ring, and it forms rings all the time if a link is missing. If this node then
+    reported no links, or answered too late, the node that must leave the ring would conclude that the others need it.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._query: Future[tuple[NodeId, ...]] | None = None
+        self._last: tuple[float, tuple[NodeId, ...]] = (0.0, ())
+
+    def __call__(self) -> tuple[NodeId, ...]:
+        """Return the links, or the last known ones if corosync takes longer than FRESH_S. Raises EffectError if it is down."""
+        with self._lock:
+            if self._query is None or self._query.done():
+                self._query = started(self._ask)
+            query = self._query
+        try:
+            return query.result(FRESH_S)
+        except TimeoutError:
+            pass
+        except EffectError as error:
+            if not isinstance(error.__context__, TryAgain):
+                raise
+        at, links = self._last
+        return links if time.monotonic() < at + STALE_S else ()
+
+    def _ask(self) -> tuple[NodeId, ...]:
+        links = linked_nodes()
+        self._last = time.monotonic(), links
+        return links
 
 
 class Links:

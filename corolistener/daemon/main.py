@@ -21,7 +21,7 @@ from corolistener.daemon import cman, conf_edits, kept_uri, last_good, let_go, r
 from corolistener.daemon import settings as settings_module
 from corolistener.daemon.control import ControlServer
 from corolistener.daemon.history import History
-from corolistener.daemon.links import Survey, linked_nodes
+from corolistener.daemon.links import RecentLinks, Survey
 from corolistener.daemon.node import Node
 from corolistener.daemon.notes import Log
 from corolistener.daemon.operators import Operators
@@ -270,7 +270,7 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     own = lambda: Path(settings.path).read_bytes() if settings.path else b""  # noqa: E731
     place = settings.events()
     events = partial(sharing.answer, place.local) if place is not None else lambda wanted: b""
-    return PullServer(node.config.me, keyring.keys, read, own, linked_nodes, events, keyring)
+    return PullServer(node.config.me, keyring.keys, read, own, RecentLinks(), events, keyring)
 
 
 async def _listen(server: PullServer, settings: Settings, node: Node) -> None:

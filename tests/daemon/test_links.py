@@ -1,6 +1,7 @@
 """The daemon checks links to nodes that the core waits for, asks which nodes hear each other, and reports only changes."""
 
 import asyncio
+import threading
 
 import pytest
 
@@ -51,6 +52,39 @@ def test_changes_are_told_and_a_corosync_without_an_answer_shows_no_life(corosyn
         assert told[-1] == Linked(())
 
     asyncio.run(looks())
+
+
+def test_other_nodes_get_the_last_links_while_corosync_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    free, asked = threading.Event(), list[int]()
+
+    def linked_nodes() -> tuple[NodeId, ...]:
+        asked.append(1)
+        assert free.wait(60)
+        return (N1, N2)
+
+    monkeypatch.setattr(links, "linked_nodes", linked_nodes)
+    monkeypatch.setattr(links, "FRESH_S", 60)
+    monkeypatch.setattr(links, "STALE_S", 3600)
+    recent = links.RecentLinks()
+    free.set()
+    assert recent() == (N1, N2)
+    free.clear()
+    monkeypatch.setattr(links, "FRESH_S", 0.01)
+    assert [recent() for _ in range(5)] == [(N1, N2)] * 5
+    assert len(asked) <= 2, "a corosync that hangs costs one thread"
+    monkeypatch.setattr(links, "STALE_S", 0)
+    assert recent() == ()
+    free.set()
+
+
+def test_a_corosync_that_is_down_has_no_last_links(corosync: list[NodeId | None], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(links, "FRESH_S", 60)
+    recent = links.RecentLinks()
+    corosync[:] = [N1]
+    assert recent() == (N1,)
+    corosync[:] = [None]
+    with pytest.raises(EffectError):
+        recent()
 
 
 def test_a_survey_has_the_own_links_or_the_nodes_that_answer(corosync: list[NodeId | None]) -> None:
