@@ -98,6 +98,17 @@ def test_a_node_with_a_lease_stays() -> None:
     assert node.actions(100_000) == []
 
 
+@pytest.mark.parametrize("repaired", [False, True])
+def test_a_lease_in_between_does_not_restart_the_wait(repaired: bool) -> None:
+    node = Node(2)
+    assert node.actions(1000, links("13", "23")) == []
+    node.s.lease.ends = Instant(7000)
+    assert node.actions(3000, links("12", "13", "23") if repaired else None) == []
+    assert connectivity.wanted(node.s) is not repaired
+    node.s.lease.ends = None
+    assert [type(each) for each in node.actions(7000)] == ([] if repaired else [StopCorosync])
+
+
 def test_it_returns_when_it_hears_all_but_not_at_once() -> None:
     node = Node(2)
     node.stopped(10_000)

@@ -31,7 +31,8 @@ SHOWN_MOST = 3
 
 def wanted(s: MembershipScope) -> bool:
     """Return whether this node needs to know which nodes can reach each other."""
-    return s.mode is Mode.RUNNING and s.lease.ends is None and len(s.in_force.nodes) > 2
+    troubled = s.lease.ends is None or s.connectivity.since is not None
+    return s.mode is Mode.RUNNING and troubled and len(s.in_force.nodes) > 2
 
 
 def surveyed(s: MembershipScope, event: LinksSurveyed) -> None:
@@ -45,7 +46,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
     """Stop the local corosync while this node prevents the others from forming a stable ring. Restart corosync later."""
     mine = s.connectivity
     if s.lease.ends is not None:
-        mine.links, mine.since = {}, None
+        _leased(s)
         return
     if s.mode is not Mode.RUNNING or mine.stopping or mine.starting or now < mine.retry_at:
         return
@@ -61,6 +62,15 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
         s.out.note(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _ring(s, mine.links))))
         mine.stopping = s.out.ticket(Owner.CONNECTIVITY)
         s.out.do(StopCorosync(mine.stopping))
+
+
+def _leased(s: MembershipScope) -> None:
+    """Forget the survey, unless it still shows that this node prevents a stable ring.
+
+    An unstable ring may grant a lease every few seconds. If each lease restarted the wait, the node would never leave.
+    """
+    if s.connectivity.since is None or not _obstructs(s):
+        s.connectivity.links, s.connectivity.since = {}, None
 
 
 def _obstructs(s: MembershipScope) -> bool:

@@ -14,7 +14,7 @@ Links = Mapping[NodeId, Collection[NodeId]]
 class Connectivity:
     """The state of core/membership/connectivity, which stops corosync while this node prevents a stable ring.
 
-    - `links`: the result of the last link survey. It is kept only while this node has no lease.
+    - `links`: the result of the last link survey. It is kept while this node has no lease, or prevents a stable ring.
     - `since`: when the surveys began to show that this node prevents a stable ring.
     - `out`: True if this node has stopped its corosync for that reason.
     - `stopped_at`: when this node last stopped its corosync.
