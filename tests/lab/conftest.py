@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from _pytest.runner import runtestprotocol
 
 from lab import audit, host, texts
 from lab.cluster import CHECKOUT, Cluster, cannot, live, tails
@@ -23,7 +22,7 @@ LONGEST = (
     "history", "shutdown_systemd", "pull", "install", "database_hook", "watchdog_guest", "takeover", "votes",
 )  # fmt: skip
 """These files of tests start first, so that none runs alone at the end. Files that compute alternate with files that wait."""
-BEFORE, BROKEN = pytest.StashKey[set[str]](), pytest.StashKey[set[str]]()
+BEFORE = pytest.StashKey[set[str]]()
 
 # With corosync's default, the idle tokens of four clusters use a whole processor, at real-time priority. scripts/bench and
 # scripts/demo keep the default.
@@ -130,22 +129,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: places.get(item.path.name, 0) if item.get_closest_marker("lab") else 0)
 
 
-def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool:
-    """Run a failed test once more, on fresh nodes and with a warning, if a ring broke by itself while it ran.
-
-    Such a ring is a real loss: the nodes react to it correctly, but the test is about something else. The cause is a machine
-    that stalls for longer than the token timeout. A test that fails without such a ring, or fails again, has failed.
-    """
-    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Remember the rings that broke before this test, because a module's tests may share a cluster."""
     item.stash[BEFORE] = unrest()
-    reports = runtestprotocol(item, log=False, nextitem=nextitem)
-    if broken := item.stash.get(BROKEN, None):
-        item.warn(pytest.PytestWarning(f"told again, because a ring broke by itself: {min(broken)}"))
-        reports = runtestprotocol(item, log=False, nextitem=nextitem)
-    for report in reports:
-        item.ihook.pytest_runtest_logreport(report=report)
-    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
-    return True
 
 
 @pytest.hookimpl(wrapper=True)
@@ -160,8 +147,8 @@ def pytest_runtest_call() -> Generator[None, None, None]:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Record why a test failed while its clusters are up: rings that broke by themselves, the ends of all logs."""
     report = yield
-    if report.failed and report.when == "call":
-        item.stash[BROKEN] = unrest() - item.stash[BEFORE]
+    if report.failed and report.when != "teardown" and (broken := unrest() - item.stash.get(BEFORE, set())):
+        report.sections.append(("lab: a ring broke by itself; this machine may have stalled", "\n".join(sorted(broken))))
     if report.failed and report.when != "teardown" and live and (text := tails()):
         report.sections.append(("lab: what corosync and corolistener wrote", text))
     return report

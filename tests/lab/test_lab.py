@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.daemon.node import NOTES_S
+from lab import node as lab_node
 from lab.cluster import CHECKOUT, CLOUD_IP, CLOUD_IP6, SEED, Cluster, LabError, sweep, wait_for
-from lab.machine import stat
+from lab.machine import asleep, stat
 
 GRATUITOUS = """
 import socket, struct, sys
@@ -211,30 +213,49 @@ import signal
 import pytest
 from lab.conftest import *
 from lab.cluster import wait_for
-told = []
 
-@pytest.mark.parametrize("harm", ["none", "once", "always"])
+@pytest.mark.parametrize("harm", ["none", "stall"])
 def test_story(make_cluster, harm):
-    told.append(harm)
+    print("played", harm)
     one, two = make_cluster(nodes=2, token=1000).nodes
-    if harm == "always" or told.count(harm) == 1 and harm == "once":
+    if harm == "stall":
         two.send("corosync", signal.SIGSTOP)
         wait_for(lambda: (seen := one.membership()) and seen.members == {1}, "node 1 is alone")
         two.send("corosync", signal.SIGCONT)
-    assert harm == "once" and told.count(harm) == 2
+        wait_for(one.cluster.unrest, "corosync has logged the loss")
+    pytest.fail("the end")
 """
 
 
-def test_a_story_is_told_again_only_after_unrest(machine_can, tmp_path):
-    """It is run again once, with a warning. Without a ring that broke by itself, the failure counts at once."""
+def test_a_failure_after_unrest_counts_and_its_report_names_the_ring(machine_can, tmp_path):
     (tmp_path / "test_story.py").write_text(STORY)
     (tmp_path / "conftest.py").write_text("from lab.conftest import *\n")
     argv = [sys.executable, "-m", "pytest", "-v", "-p", "no:cacheprovider", "-p", "no:xdist", "-c", "/dev/null", "."]
     path = f"{Path(__file__).parents[1]}"
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, env={**os.environ, "PYTHONPATH": path})
     ends = dict(re.findall(r"^test_story\.py::test_story\[(\w+)\] (PASSED|FAILED)", done.stdout, re.MULTILINE))
-    assert ends == {"none": "FAILED", "once": "PASSED", "always": "FAILED"}, done.stdout
-    assert done.stdout.count("told again, because a ring broke by itself") == 2
+    assert ends == {"none": "FAILED", "stall": "FAILED"}, done.stdout
+    told = re.findall(r"^played \w+|a ring broke by itself", done.stdout, re.MULTILINE)
+    assert told == ["played none", "played stall", "a ring broke by itself"], done.stdout
+
+
+def test_the_lab_knows_the_daemons_timer_for_log_lines():
+    assert lab_node.NOTES_S == NOTES_S
+
+
+def test_a_process_with_a_busy_thread_is_not_asleep():
+    program = "import sys, threading; threading.Thread(target=exec, args=[input(), {}]).start(); print(flush=True); input()"
+    for work, rests in (("import time; time.sleep(1000)", True), ("while True: pass", False)):
+        with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            try:
+                os.write(process.stdin.fileno(), f"{work}\n".encode())
+                process.stdout.readline()
+                if rests:
+                    wait_for(lambda: asleep(process.pid), "all its threads sleep")
+                else:
+                    assert not any(asleep(process.pid) for _ in range(200))
+            finally:
+                process.kill()
 
 
 def test_service_hook(make_cluster):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.cluster import TUNED, Cluster, Node, wait_for
+from lab.cluster import Cluster, Node, plain_conf, wait_for
 
 SYSTEMCTL = """#!/bin/sh
 # The machines of the lab have no systemd. This does to corosync what systemctl does.
@@ -22,14 +22,29 @@ while [ -e corosync.pid ]; do sleep 0.05; done
 """
 
 
+def conf(nodes: list[Node]) -> str:
+    """Return a corosync.conf with a long consensus timeout and without real-time priority.
+
+    Until that timeout no ring can form with a link missing. Later it is chance whether n3 takes n1 or n2, and n2 stays if it
+    keeps a lease.
+
+    corosync spins while a client's request waits for a ring. Real nodes have their own processors. Here the spinning would stop
+    the other nodes, and other tests, for 100 ms at a time, and so prolong itself.
+    """
+    return plain_conf(nodes, token=4000, consensus=20_000, knet_ping_timeout=4000) + "system {\n\tsched_rr: no\n}\n"
+
+
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    with Cluster(3, **TUNED) as cluster:
+    """n2 hears neither of the others yet."""
+    with Cluster(3, conf) as cluster:
         for node in cluster.nodes:
             program = node.path("/run/lab/bin/systemctl")
             program.parent.mkdir()
             program.write_text(SYSTEMCTL)
             program.chmod(0o755)
+        for other in (1, 3):
+            hears_not(cluster.node(2), cluster.node(other), "add")
         cluster.start_corosync()
         for node in cluster.nodes:
             node.start_daemon(env={"PATH": "/run/lab/bin:/usr/sbin:/usr/bin:/sbin:/bin"})
@@ -51,15 +66,17 @@ def master(node: Node) -> int | None:
 
 def test_the_lower_of_two_nodes_without_a_link_leaves_the_ring_until_it_hears_the_other(cluster: Cluster) -> None:
     n1, n2, n3 = cluster.nodes
-    wait_for(lambda: [master(node) for node in cluster.nodes] == [1, 1, 1], "n1 is master")
-    n2.harmed = True
-    hears_not(n1, n2, "add")
+    wait_for(lambda: [master(node) for node in cluster.nodes] == [1, None, 1], "n1 is master")
+    wait_for(lambda: "corosync-connected" in n2.log_text(), "n2's daemon runs")
+    for node in cluster.nodes:
+        node.harmed = True
+    hears_not(n2, n3, "del")
     wait_for(lambda: n2.pid("corosync") is None, "n2 stops its corosync")
-    # n3 becomes master if one of its short rings with n2 lasted long enough for a view.
-    wait_for(lambda: any(n.service_running() and master(n1) == master(n3) == n.nodeid for n in (n1, n3)), "the others go on")
+    wait_for(lambda: n1.service_running() and master(n1) == master(n3) == 1, "the others go on")
+    cluster.wait_quorate([n1, n3])
     assert "link-missing node=1 other=2 by=3" in n2.log_text()
     assert n2.pid("daemon") is not None
     hears_not(n1, n2, "del")
-    wait_for(lambda: {master(node) for node in cluster.nodes} in ({1}, {2}, {3}), "n2 is back")
+    wait_for(lambda: {master(node) for node in cluster.nodes} == {1}, "n2 is back")
     said = [line.split() for line in n2.path("/run/lab/systemctl").read_text().splitlines()]
     assert [words[:2] for words in said] == [["--job-mode=ignore-dependencies", verb] for verb in ("stop", "start")]
