@@ -205,7 +205,6 @@ VM: Keys = {
     "instances[].state": Key("string", "running, suspended or in-doubt."),
     "instances[].generation": Key("number", "The generation in which this instance was started; 0 if unknown."),
     "instances[].rogue": Key("boolean", "Whether a user started this instance, although the VM belongs on another node."),
-    "instances[].stray": Key("boolean", "The same as rogue."),
     "instances[].stuck": Key("string", "Why this instance could not be migrated, or an empty string."),
     "others": Key("array of object", "Other VMs that have the same name."),
     "others[].node": Key("number", "Id of the node that has such a VM."),
@@ -216,6 +215,7 @@ VM |= {
     for path, key in VM.items()
     if path.startswith("instances")
 }
+VM["copies[].stray"] = Key("boolean", "The same as instances[].rogue.")
 
 INCIDENT: Keys = {
     "id": Key("string", "Id of the incident. It is the cluster's last `epoch` before the failure."),

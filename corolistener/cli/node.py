@@ -116,16 +116,8 @@ def _given(args: argparse.Namespace) -> dict[str, Any]:
 
 def _add(args: argparse.Namespace) -> int:
     addresses, given = [*args.addresses, *filter(None, [args.address])], _given(args)
-    if not addresses:
-        complain("the following arguments are required: ADDRESS")
-        return EX_USAGE
-    if twice := next((each for each in addresses if addresses.count(each) > 1), None):
-        complain(f"{twice} is given twice")
-        return EX_USAGE
-    single = [f"--{name}" for name in ("id", "name") if name in given]
-    if single and len(addresses) > 1:
-        verb = "is" if len(single) == 1 else "are"
-        complain(f"{' and '.join(single)} {verb} for one node, not for {len(addresses)}: add that node alone")
+    if mistake := _mistake(addresses, given):
+        complain(mistake)
         return EX_USAGE
     waiting = _waiting(args.config, addresses)
     if new := [each for each in addresses if each not in waiting]:
@@ -134,6 +126,19 @@ def _add(args: argparse.Namespace) -> int:
         waiting |= dict(zip(new, answer.get("ids") or [answer.get("id")], strict=True))
     _tell_next(args, [(waiting[each], each) for each in addresses])
     return 0
+
+
+def _mistake(addresses: list[str], given: dict[str, Any]) -> str:
+    """Return what is wrong with the arguments of `node add`, or ""."""
+    if not addresses:
+        return "the following arguments are required: ADDRESS"
+    if twice := next((each for each in addresses if addresses.count(each) > 1), None):
+        return f"{twice} is given twice"
+    single = [f"--{name}" for name in ("id", "name") if name in given]
+    if single and len(addresses) > 1:
+        verb = "is" if len(single) == 1 else "are"
+        return f"{' and '.join(single)} {verb} for one node, not for {len(addresses)}: add that node alone"
+    return ""
 
 
 def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:

@@ -33,6 +33,7 @@ Errors
 
 Units
     Timeouts are in seconds; None means no timeout. Results identify nodes by id; arguments also accept node names.
+    The attribute timeout_s of a Client is its timeout for an answer from the daemon.
 
 libcman
     The library offers the same services as libcman. Each method's documentation names the equivalent libcman function.

@@ -90,6 +90,15 @@ class Client:
             self._ready.set_result(None)
             self._ready = None
 
+    @property
+    def timeout_s(self) -> float:
+        """The timeout in seconds for an answer from the daemon. A new value applies to the next request."""
+        return self._link.timeout_s
+
+    @timeout_s.setter
+    def timeout_s(self, seconds: float) -> None:
+        self._link.timeout_s = seconds
+
     status = _awaited(calls.status)
     info = _awaited(calls.info)
     quorate = _awaited(calls.quorate)

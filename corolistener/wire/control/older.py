@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 RENAMED = {
     "status": (("ledger", "stable", "committed"),),
-    "vms": (("vms", "copies", "instances"), ("vms.copies", "stray", "rogue"), ("vms.instances", "stray", "rogue")),
+    "vms": (("vms", "copies", "instances"), ("vms.copies", "stray", "rogue")),
 }
 """For each verb: the path of an object in the answer, and the two names of one of its keys. A path passes through arrays."""
 ADDED: dict[str, dict[str, Frame]] = {
@@ -49,9 +49,11 @@ RESTART = "`systemctl restart corolistener` starts the installed version"
 
 def complete(verb: str, answer: Frame) -> Frame:
     """Add the keys that an older daemon has not sent to its answer, and return the answer."""
+    if "table" in answer:  # `status` with `table` has no other key
+        return answer
     for path, old, new in RENAMED.get(verb, ()):
         for each in _objects(answer, path):
-            if old in each or new in each:
+            if (old in each) != (new in each):
                 each[old] = each[new] = each.get(new, each.get(old))
     for path, keys in ADDED.get(verb, {}).items():
         for each in _objects(answer, path):

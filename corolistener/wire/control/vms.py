@@ -68,7 +68,6 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
             "state": each.state.value if each.state is not None else IN_DOUBT,
             "generation": each.generation,
             "rogue": each.rogue,
-            "stray": each.rogue,
             "stuck": each.stuck,
         }
         for node, each in status.instances
@@ -106,7 +105,7 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
             {"node": node, "why": each.why, "given_up": each.given_up == row.generation} for node, each in status.troubles
         ],
         "instances": instances,
-        "copies": instances,
+        "copies": [{**each, "stray": each["rogue"]} for each in instances],
         "owed": status.owed,
         "why": status.why,
         "refusals": _refusals(status.refusals),
