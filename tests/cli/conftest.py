@@ -21,6 +21,15 @@ class Typed(NamedTuple):
 Type = Callable[..., Typed]
 
 
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Extend the timeouts of about a second for local answers, which a loaded machine exceeds. Tests of hangs set their own."""
+    of_check = ("check.FILES_S", "check.RING_S", "check.ALL_S", "check.DAEMON_S")
+    for name in (*of_check, "check_host.PATIENCE_S", "check_vms.PATIENCE_S", "listing.PATIENCE_S"):
+        monkeypatch.setattr(f"corolistener.cli.{name}", 60)
+    monkeypatch.setattr("corolistener.effects.corosync_check.LIMIT_S", 60)
+
+
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
     """Return a temporary directory with a settings file whose paths point into that directory."""

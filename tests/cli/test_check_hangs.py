@@ -11,6 +11,7 @@ import pytest
 from corolistener.cli import check, check_ring, findings
 from corolistener.cli.findings import SILENT, Check, Finding, Found, run_all
 from corolistener.daemon.settings import Settings
+from corolistener.effects import names
 
 from .conftest import Type
 from .test_check import CONF, found
@@ -72,6 +73,10 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
     for name, listening in silent.items():
         listening.bind(str(root / "run" / name))
         listening.listen()
+    monkeypatch.setattr(check, "RING_S", 0.1)
+    monkeypatch.setattr(check, "ALL_S", 4)  # longer than the checks that do not hang, shorter than the client's timeout
+    monkeypatch.setattr(check.check_host, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(names.resolved, "__defaults__", (LIMIT_S,))
     monkeypatch.setattr(check_ring, "ask", hang)
     monkeypatch.setattr(socket, "getaddrinfo", hang)
     monkeypatch.setattr(check.check_host, "SYSTEMD", root)
@@ -88,6 +93,7 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
 
 
 def test_settings_on_a_disk_that_hangs(typed: Type, root: Path, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(check, "ALL_S", 0.1)
     monkeypatch.setattr(check.settings_module, "examine", lambda _: over.wait(LIMIT_S))
     got = typed("check")
     assert got.out == f"error    settings: {root}/corolistener.toml: a disk: {SILENT}, and nothing else is checked\n"
@@ -95,6 +101,7 @@ def test_settings_on_a_disk_that_hangs(typed: Type, root: Path, over: threading.
 
 
 def test_corosync_conf_on_a_disk_that_hangs(typed: Type, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(check, "FILES_S", 0.1)
     monkeypatch.setattr(check.Versions, "read", lambda _: over.wait(LIMIT_S))
     assert f"a disk: {SILENT}" in typed("check").out
 

@@ -119,8 +119,9 @@ def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path
         os.utime(tmp_path / "starts", (time.time() - seconds,) * 2)
 
     (tmp_path / "restarts").write_text("9\n")
+    began = time.time()
     assert [pause() for _ in range(14)] == [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 32, 32, 32]
-    assert (tmp_path / "starts").stat().st_mtime > time.time() + 20, "the ten seconds begin after the pause"
+    assert (tmp_path / "starts").stat().st_mtime > began + 20, "the ten seconds begin after the pause"
     lived(60)
     assert [pause() for _ in range(6)] == [0, 0, 0, 0, 0, 1]
     (tmp_path / "restarts").write_text("0\n")

@@ -147,7 +147,7 @@ def test_a_full_disk_loses_its_own_lines_only(capfd: pytest.CaptureFixture[str])
     assert capfd.readouterr().err.count(" request number=") == 3
 
 
-def wait_until(condition: object, limit: float = 10) -> None:
+def wait_until(condition: object, limit: float = 60) -> None:
     assert callable(condition)
     end = time.monotonic() + limit
     while not condition() and time.monotonic() < end:

@@ -105,7 +105,7 @@ class Station:
         """Terminate the helper process, which removes the namespace."""
         assert self._holder.stdin is not None
         self._holder.stdin.close()
-        self._holder.wait(10)
+        self._holder.wait(LIMIT_S)
         assert self._holder.stdout is not None
         self._holder.stdout.close()
 

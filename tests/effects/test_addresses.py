@@ -53,17 +53,21 @@ def test_a_dropped_address_is_not_announced(segment, cloud, ear, monkeypatch):
 
     async def story():
         async with opened(cloud) as (effect, seen):
+            began = time.monotonic()
             await effect.perform(hold(cloud))
             outcome = await effect.perform(drop(cloud))
+            due = sum(after <= (time.monotonic() - began) * 1000 for after in announcer.AGAIN_MS)  # 0 unless the machine stalls
+            said = len(ear.listen())
+            assert 1 <= said <= 1 + due
             assert (outcome.result, outcome.facts) == (Result.DONE, ())
             assert segment.node.addresses("vmbr0") == []
             with pytest.raises(EffectError, match="is not on vmbr0"):
                 await effect.perform(announce(cloud))
             await asyncio.sleep(0.6)
             assert seen == []
+            assert ear.listen() == [NODE_MAC] * said
 
     segment.node.run(story())
-    assert ear.listen() == [NODE_MAC]
 
 
 @BOTH

@@ -78,7 +78,7 @@ def ping(station, target):
             found.sendto(b"", (target, 9))
 
     station.call(send)
-    end = time.monotonic() + 10
+    end = time.monotonic() + 60
     while station.neighbour(target, "wire0") is None and time.monotonic() < end:
         time.sleep(0.01)
 

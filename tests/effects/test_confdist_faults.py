@@ -230,8 +230,9 @@ def test_a_directory_that_stays_locked_is_a_refusal(tmp_path: Path, monkeypatch:
     install(versions)
 
 
-def test_a_slow_disk_does_not_stop_the_loop(tmp_path: Path) -> None:
+def test_a_slow_disk_does_not_stop_the_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """While another process locks the directory, the event loop continues. The action ends after the lock is released."""
+    monkeypatch.setattr(confstore, "LOCK_S", 60)
     versions = fresh(tmp_path)
     file = ConfigFile(versions.path, ME, Corosync(), worse=unjudged)
 

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from corolistener.effects.corosync_check import objection, worse
 
 GOOD = b"""totem {
@@ -21,6 +23,11 @@ quorum {
 """
 KEYLESS = GOOD.replace(b"version: 2", b"version: 2\n\tcrypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkeyfile: /no/key")
 NO_KEY = "Could not open /no/key: No such file or directory"
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corolistener.effects.corosync_check.LIMIT_S", 60)
 
 
 def test_what_corosync_says() -> None:

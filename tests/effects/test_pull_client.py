@@ -255,7 +255,7 @@ def test_who_does_not_finish_in_time_is_left_behind(asking: Asking, behave: Stra
         asking.conf.write_bytes(text(5, nodes=3))
         await asking.node(3, text(6))
         await asking.stranger(address(2), behave)
-        result = await asking.pull(timeout_s=1)
+        result = await asking.pull(timeout_s=5)  # node 3 must answer within the same time
         assert result.failures == ((address(2), "no answer in time"),)
         assert result.result is Pulled.INSTALLED
 
@@ -335,7 +335,7 @@ def test_a_resolver_that_hangs_holds_up_nobody(asking: Asking, monkeypatch: pyte
     asking.conf.write_bytes(text(5, nodes=2).replace(b"127.0.0.2", b"n2.example"))
     try:
         result = pull(Pull(asking.conf, [asking.key], timeout_s=0.3))
-        assert hanging.is_set()
+        assert hanging.wait(60)
     finally:
         let_go.set()
     assert (result.result, result.failures) == (Pulled.UNANSWERED, (("n2.example", "no answer in time"),))

@@ -48,7 +48,7 @@ def test_a_node_is_found_by_any_of_its_links() -> None:
 
 
 def test_names_are_resolved_and_nonsense_is_nobody() -> None:
-    assert ipaddress.ip_address("127.0.0.1") in resolved(["localhost"])["localhost"]
+    assert ipaddress.ip_address("127.0.0.1") in resolved(["localhost"], 60)["localhost"]
     assert node_here(nodes("localhost")) == NodeId(1)
     assert resolved(["fe80::1%eth0"]) == {"fe80::1%eth0": {ipaddress.ip_address("fe80::1")}}
     nonsense = ["n" * 64, "", "a..b", "\udcff"]

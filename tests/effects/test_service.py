@@ -184,7 +184,8 @@ def test_a_hook_that_hangs_goes_with_all_its_group(hook, tmp_path, rude, monkeyp
     asyncio.run(story())
 
 
-def test_a_stop_overtakes_a_start_that_hangs_but_begins_after_its_end(hook, tmp_path):
+def test_a_stop_overtakes_a_start_that_hangs_but_begins_after_its_end(hook, tmp_path, monkeypatch):
+    monkeypatch.setattr(programs, "GRACE_S", 60)
     effect = hook(
         'echo "$1 begins" >>$HERE/log; [ "$1" = stop ] && exit 0\n'
         "trap 'kill $!; sleep 0.3; echo \"start ends\" >>$HERE/log; exit 1' TERM\n"
@@ -320,7 +321,7 @@ def test_status(hook, code, answer):
 
 @pytest.mark.parametrize(("script", "why"), [("echo bad >&2; exit 1", "status: exit 1: bad"), ("sleep 1000", "no answer")])
 def test_a_status_that_says_nothing(hook, script, why, monkeypatch):
-    monkeypatch.setattr(service, "STATUS_S", 0.3)
+    monkeypatch.setattr(service, "STATUS_S", 0.3 if why == "no answer" else 60)
     with pytest.raises(EffectError, match=why):
         asyncio.run(hook(script).running())
 

@@ -453,22 +453,30 @@ def write():
     for number in range(1, 4000):
         recorder.add(Record(Moment(time.time(), number), "INFO", "role", ()))
         time.sleep(0.0005)
+    time.sleep(60)
     os._exit(1)
+def seen():
+    return len(os.listdir(os.path.join(os.path.dirname(sys.argv[2]), "seen")))
+dice = random.Random(1)
 for turn in range(int(sys.argv[1])):
+    before, end = seen(), time.monotonic() + 60
     child = os.fork()
     if not child:
         write()
-    time.sleep(random.uniform(0, 0.2))
+    while turn % 8 == 0 and seen() == before and time.monotonic() < end:
+        time.sleep(0.01)
+    time.sleep(dice.uniform(0, 0.2))
     os.kill(child, signal.SIGKILL)
     os.waitpid(child, 0)
 """
-"""Starts writers, and kills each of them after a random time."""
+"""Starts writers, and kills each of them after a random time. Every eighth time starts when the test has seen a new writer."""
 
 
 def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing(server: Server, tmp_path: Path) -> None:
     """Writers are killed at random points: while creating the schema, committing, or moving events between the databases."""
     url, path = emptied(server), str(tmp_path / "store.db")
     seen: dict[str, int] = {}
+    (tmp_path / "seen").mkdir()
     killed = subprocess.Popen([sys.executable, "-c", KILLED, str(KILLS), path, url])
     try:
         while killed.poll() is None:
@@ -476,6 +484,7 @@ def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing
                 with contextlib.suppress(EffectError), contextlib.closing(Reader(place)) as reader:
                     for each in reader.newest(Wanted(), 1):
                         seen[each["process"]] = max(each["number"], seen.get(each["process"], 0))
+                        (tmp_path / "seen" / each["process"]).touch()
             time.sleep(0.02)
     finally:
         killed.kill()

@@ -229,8 +229,8 @@ def test_a_resume_that_nobody_waits_for_counts_as_running(qemu: Qemu) -> None:
             pid = qemu.libvirtd.processes()[vm.name]
             os.kill(pid, signal.SIGSTOP)
             try:
-                resume = asyncio.create_task(qemu.resume(vm))
-                await asyncio.sleep(0.5)
+                domain, resume = qemu.domain(vm), asyncio.create_task(qemu.resume(vm))
+                await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED, "libvirt asks QEMU")
                 resume.cancel()
                 suspend = asyncio.create_task(qemu.suspend(vm))
                 with pytest.raises(TimeoutError):
