@@ -23,7 +23,9 @@ NOW = Instant(1000)
 OLD, NEW = ConfigId(1, "a"), ConfigId(2, "b")
 VIEW = (NodeId(1), NodeId(2), NodeId(3))
 TABLE = (NodeEntry(NodeId(1), priority=5),)
-BASE = Hello(RING, (NodeId(1), NodeId(2), NodeId(3)), "boot", "run", Epoch(12, 1), OLD, OLD, TABLE, master=NodeId(1))
+BASE = Hello(
+    RING, (NodeId(1), NodeId(2), NodeId(3)), "boot", "run", Epoch(12, 1), OLD, OLD, TABLE, master=NodeId(1), protocol=2
+)
 
 
 def hellos(**changed: Hello) -> dict[NodeId, Hello]:
