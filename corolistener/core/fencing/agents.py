@@ -31,7 +31,7 @@ def deadline(s: FencingScope) -> list[Instant]:
     attempts = s.fencing.attempts.values()
     at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
     at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
-    return [*at, *s.fencing.grace_until.values(), *start_grace.deadline(s)]
+    return [*at, *s.fencing.grace_until.values(), *s.fencing.spared_until.values(), *start_grace.deadline(s)]
 
 
 def fence_lost(s: FencingScope, now: Instant) -> None:
@@ -42,9 +42,14 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
     wanted = _to_fence(s)
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
-    ready = [node for node in wanted if node in s.fencing.requested or start_grace.over(s, node, now)]
+    ready = [node for node in wanted if node in s.fencing.requested or _waited(s, node, now)]
     for node in [node for node in ready if now >= fencing.grace_until.get(node, now)]:
         _attempt(s, node, now)
+
+
+def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether the delays after a cluster startup and after a manual reload of corosync are over for this node."""
+    return start_grace.over(s, node, now) and now >= s.fencing.spared_until.get(node, now)
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:

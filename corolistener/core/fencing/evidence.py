@@ -71,6 +71,8 @@ class Fencing:
     """The lost nodes that an operator has asked to fence."""
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
+    spared_until: dict[NodeId, Instant] = field(default_factory=dict)
+    """The members at the last manual reload of corosync, each with the time until which only an operator may fence it."""
 
     @property
     def missed(self) -> bool:
@@ -88,6 +90,10 @@ class Fencing:
     def request(self, node: NodeId) -> None:
         """Record an operator's request to fence this lost node."""
         self.requested.add(node)
+
+    def spare(self, nodes: Iterable[NodeId], until: Instant) -> None:
+        """Delay the fencing of these nodes, in case they are lost before `until`."""
+        self.spared_until.update(dict.fromkeys(sorted(nodes), until))
 
     def stop_waiting(self) -> None:
         """Drop the pending fencing retries, because this node is not master. Running fence agents are not stopped."""
