@@ -9,12 +9,12 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import PurePath
 from typing import NamedTuple
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from corolistener.coroconf.edit import add_sections
 from corolistener.coroconf.facts import LINKS
+from corolistener.coroconf.powerless import is_powerless
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, decoded, parse
 from corolistener.coroconf.validate import PROVIDER, problems
@@ -25,11 +25,6 @@ OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "n
 """Keys that are not converted, because corosync 3 ignores them or interprets their values differently from cman."""
 SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
 """The log subsystems of OpenAIS that corosync 3 still has."""
-POWERLESS = frozenset(
-    f"fence_{name}"
-    for name in ("manual", "ack_manual", "pcmk", "kdump", "scsi", "mpath", "gnbd", "brocade", "mcdata", "vixel", "sanbox2")
-) | {"fence_cisco_mds", "fence_ifmib"}
-"""Fence agents that do not power a node off. Success of such an agent does not prove that the node's VMs have stopped."""
 ADVICE = {
     "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
     "rm": "there is no rgmanager: see [vms], [cloud] and [service] in corolistener.toml(5)",
@@ -256,30 +251,33 @@ def _settings(work: _Work) -> Iterator[str]:
 
 
 def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
-    """Yield one `[[fencing.agent]]` TOML table for each fence method of a node.
+    """Yield one `[[fencing.agent]]` TOML table for each device of each fence method of a node.
 
-    The daemon tries these agents in order until one succeeds, just as cman tried the methods.
+    The daemon tries the methods in order until one succeeds, just as cman did. The devices of one method become a group.
     """
     work.all("fence", node)
-    for method in work.all("fence/method", node):
+    for position, method in enumerate(work.all("fence/method", node), 1):
         which = f"fence method {method.attrib.pop('name', '')!r} of node {number} is left out"
-        calls = [_call(work, device) for device in work.all("device", method)]
-        actions = {call.pop("action", call.pop("option", "reboot")).lower() for call in calls}
-        if not calls:
-            continue
-        options = dict(calls[0])
-        program = options.pop("agent")
-        if any(call != calls[0] for call in calls):
-            work.notes.append(f"{which}: all its devices must succeed; write one program that calls them all")
-        elif PurePath(program).name in POWERLESS:
-            work.notes.append(f"{which}: {program} does not switch the node off; use a watchdog, or `fence --confirm`")
+        devices: dict[frozenset[tuple[str, str]], tuple[Values, set[str]]] = {}
+        for call in [_call(work, device) for device in work.all("device", method)]:
+            action = call.pop("action", call.pop("option", "reboot")).lower()
+            devices.setdefault(frozenset(call.items()), (call, set()))[1].add(action)
+        if powerless := next((call["agent"] for call, _ in devices.values() if is_powerless(call["agent"])), ""):
+            work.notes.append(f"{which}: {powerless} does not switch the node off; use a watchdog, or `fence --confirm`")
+        elif any(actions.isdisjoint(("off", "reboot")) for _, actions in devices.values()):
+            work.notes.append(f"{which}: one of its devices has neither the action off nor reboot")
         else:
-            pairs = ", ".join(
-                f"{key if key.isidentifier() else _quoted(key)} = {_quoted(text)}" for key, text in options.items()
+            group = f"node{number}-method{position}" if len(devices) > 1 else ""
+            yield from (
+                _agent(number, call, "off" if actions == {"off"} else "on", group) for call, actions in devices.values()
             )
-            then = "off" if actions == {"off"} else "on"
-            lines = f"nodes = [{number}]", f"program = {_quoted(program)}", f'then = "{then}"', f"options = {{ {pairs} }}"
-            yield "\n".join(("[[fencing.agent]]", *lines, ""))
+
+
+def _agent(number: str, call: Values, then: str, group: str) -> str:
+    pairs = [f"{key if key.isidentifier() else _quoted(key)} = {_quoted(text)}" for key, text in call.items() if key != "agent"]
+    lines = [f"nodes = [{number}]", f"program = {_quoted(call['agent'])}", f'then = "{then}"']
+    lines += [f'group = "{group}"'] if group else []
+    return "\n".join(("[[fencing.agent]]", *lines, f"options = {{ {', '.join(pairs)} }}", ""))
 
 
 def _call(work: _Work, device: Element) -> Values:

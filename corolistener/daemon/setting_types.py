@@ -8,6 +8,8 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
+from corolistener.effects.agent_facts import Unset
+
 SOCKET_DIRECTORY_MOST = 90
 """Maximum length of the run directory's path in bytes: the kernel allows less than 108 bytes for a socket's whole path."""
 DEVICE_MOST = 15
@@ -146,7 +148,7 @@ def _options(value: object) -> tuple[tuple[str, str], ...]:
             raise ValueError
         if isinstance(given, str) and not given.isprintable():
             raise ValueError
-    return tuple((name, str(int(given)) if isinstance(given, bool) else str(given)) for name, given in value.items())
+    return tuple((name, Unset(0) if given is False else "1" if given is True else str(given)) for name, given in value.items())
 
 
 def _storages(value: object) -> tuple[str, ...]:
@@ -228,6 +230,7 @@ MASK = Kind("a prefix length, or for IPv4 a dotted mask", _mask)
 GROUP = Kind("a group of this machine", _group)
 UNIT = Kind("a systemd unit", _unit)
 ROLE = Kind("the name of a PostgreSQL role", _text)
+LABEL = Kind("a name", _text)
 PORT = whole(1, 65535)
 URI = Kind("a libvirt URI such as qemu:///system", _uri)
 PEER_URI = Kind("a libvirt URI with {address} in it", _peer_uri)

@@ -162,7 +162,7 @@ class Agent:
     """One [[fencing.agent]]: a program that can switch off the `nodes` (ids or names), and the options for that program.
 
     In option values, {node} stands for the node's id and {name} for its name. Option values must never be shown, because they
-    may be passwords.
+    may be passwords. The agents of a node with the same `group` prove that the node is off only together.
     """
 
     nodes: Annotated[tuple[int | str, ...], kinds.NODES]
@@ -170,6 +170,7 @@ class Agent:
     options: Annotated[tuple[tuple[str, str], ...], kinds.OPTIONS] = field(default=(), repr=False)
     timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
     then: Annotated[Literal["on", "off"], kinds.one_of("on", "off")] = "on"
+    group: Annotated[str | None, kinds.LABEL] = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,8 @@
 """Runs external programs (hooks, fence agents), reads their stderr, and terminates them with their child processes.
 
 A program runs in its own session, with a minimal environment and no terminal. It inherits neither our file descriptors nor our
-protection from the OOM killer. Its stdout is discarded. The program must exit, but may leave background processes running. If
-the calling task is cancelled, the program's process group gets SIGTERM, and SIGKILL after GRACE_S.
+protection from the OOM killer. Its stdout is discarded by default. The program must exit, but may leave background processes
+running. If the calling task is cancelled, the program's process group gets SIGTERM, and SIGKILL after GRACE_S.
 """
 
 import asyncio
@@ -42,6 +42,7 @@ class Programs:
         environment: Mapping[str, str],
         stdin: bytes,
         ended: "Callable[[Program], None]" = lambda program: None,
+        stdout: int = subprocess.DEVNULL,
     ) -> "Program":
         """Run a program to completion, with `environment` added to ENVIRONMENT. Raises OSError if it cannot be run.
 
@@ -49,7 +50,7 @@ class Programs:
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
-        conducting = loop.create_task(self._conduct(argv, ENVIRONMENT | dict(environment), stdin, given_up))
+        conducting = loop.create_task(self._conduct(argv, ENVIRONMENT | dict(environment), stdin, stdout, given_up))
         try:
             return await asyncio.shield(conducting)
         except asyncio.CancelledError:
@@ -61,9 +62,9 @@ class Programs:
                 ended(conducting.result())
 
     async def _conduct(
-        self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, given_up: "asyncio.Future[None]"
+        self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, stdout: int, given_up: "asyncio.Future[None]"
     ) -> "Program":
-        program = Program(argv, environment, stdin)
+        program = Program(argv, environment, stdin, stdout)
         self._programs.add(program)
         program.silent.add_done_callback(lambda _: self._programs.discard(program))
         try:
@@ -109,7 +110,9 @@ class Program:
     cancelled in that time, asyncio kills the program but not the rest of the process group.
     """
 
-    def __init__(self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> None:
+    def __init__(
+        self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, stdout: int = subprocess.DEVNULL
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self.exited: asyncio.Future[None] = self._loop.create_future()
         self.silent: asyncio.Future[None] = self._loop.create_future()
@@ -122,7 +125,7 @@ class Program:
                 self._process = subprocess.Popen(
                     argv,
                     stdin=facts,
-                    stdout=subprocess.DEVNULL,
+                    stdout=stdout,
                     stderr=theirs,
                     cwd="/",
                     env=environment,

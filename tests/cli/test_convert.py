@@ -32,18 +32,37 @@ def test_nodes_links_totem_and_logging_are_carried_over(typed: Type) -> None:
     assert [each.get("subsys") for each in document.sections("logging.logger_subsys")] == ["CPG"]
 
 
-def test_only_methods_that_switch_a_node_off_with_one_call_become_agents(typed: Type, root: Path) -> None:
-    """A fence method with two power supplies must not be converted to two agents.
-
-    One successful agent counts as proof that the node is off, but the node would still run on its second power supply.
-    """
+def test_methods_that_switch_a_node_off_become_agents(typed: Type, root: Path) -> None:
+    """A fence method with two power supplies becomes a group, because the node runs on while one supply is on."""
     (root / "new.toml").write_text(typed("convert", str(EXAMPLE), "--only", "settings").out)
     found = settings.load(str(root / "new.toml"))
     assert (found.control.shutdown_timeout_ms, found.fencing.start_grace_s) == (7000, 20)
     assert [(agent.nodes, agent.then, dict(agent.options)) for agent in found.agents] == [
         ((1,), "on", {"ipaddr": "pdu-a", "login": "apc", "passwd": 'se"cr\\et', "port": "1"}),
+        ((2,), "on", {"ipaddr": "pdu-a", "login": "apc", "passwd": 'se"cr\\et', "port": "2"}),
+        ((2,), "on", {"ipaddr": "pdu-b", "port": "2"}),
         ((3,), "off", {"ipaddr": "pdu-b", "port": "3"}),
     ]
+    assert [agent.group for agent in found.agents] == [None, "node2-method1", "node2-method1", None]
+
+
+@pytest.mark.parametrize(
+    ("devices", "kept"),
+    [
+        ((("pdu-a", "off"), ("pdu-b", "off"), ("pdu-a", "on"), ("pdu-b", "on")), ["on", "on"]),
+        ((("pdu-a", "off"), ("pdu-b", "off")), ["off", "off"]),
+        ((("pdu-a", "off"), ("pdu-b", "on")), []),
+        ((("pdu-a", "off"), ("hand", "off")), []),
+    ],
+)
+def test_a_method_with_several_devices(typed: Type, root: Path, devices: tuple[tuple[str, str], ...], kept: list[str]) -> None:
+    both = '<device name="pdu-a" port="2"/><device name="pdu-b" port="2"/>'
+    calls = "".join(f'<device name="{name}" port="2" action="{action}"/>' for name, action in devices)
+    (root / "cluster.conf").write_text(EXAMPLE.read_text().replace(both, calls))
+    got = typed("convert", str(root / "cluster.conf"), "--only", "settings")
+    (root / "new.toml").write_text(got.out)
+    assert [agent.then for agent in settings.load(str(root / "new.toml")).agents if agent.group] == kept
+    assert ("fence method 'both' of node 2 is left out" in got.err) == (not kept)
 
 
 @pytest.mark.parametrize(("old", "new"), [('"7000"', '"0"'), ('"7000"', '"-1"'), ('"20"', '"6000"'), ('"20"', '"-1"')])
@@ -58,7 +77,7 @@ def test_a_duration_is_limited_to_what_the_daemon_accepts(typed: Type, root: Pat
 def test_everything_that_is_left_out_is_named(typed: Type) -> None:
     notes = json.loads(typed("convert", str(EXAMPLE), "--json").out)["notes"]
     assert [note.partition(" is left out")[0] for note in notes if " is left out" in note] == [
-        *("fence method 'human' of node 1", "fence method 'both' of node 2"),
+        "fence method 'human' of node 1",
         *(f"{key} of <cman>" for key in ("expected_votes", "quorum_dev_poll", "debug_mask")),
         *("rrp_problem_count_timeout of <totem>", "<logger CMAN>", "clean_start of <fence_daemon>"),
         *("<quorumd>", "<aisexec>", "<rm>"),

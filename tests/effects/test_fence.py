@@ -13,6 +13,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import CancelFence, Fence, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects import fence, programs
+from corolistener.effects.agent_facts import Unset
 from corolistener.effects.fence import Asked, FenceAgents
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
@@ -33,6 +34,7 @@ class Agent:
     options: tuple[tuple[str, str], ...] = ()
     timeout_s: float = 60.0
     then: str = "off"
+    group: str | None = None
 
 
 class Stage:
@@ -449,3 +451,62 @@ def test_a_node_that_nobody_is_switching_off_is_spared_by_doing_nothing(stage: S
 
     asyncio.run(story())
     assert stage.calls() == ["agent off", "agent on"]
+
+
+def supply(stage: Stage, name: str, script: str = "", **options: object) -> Agent:
+    """Return an agent of the group `psu` that remembers whether its outlet is off."""
+    outlet = (
+        f"case $action in off) touch $HERE/{name}.off;; on) rm $HERE/{name}.off;; *) ! [ -e $HERE/{name}.off ] || exit 2;; esac"
+    )
+    return stage.agent(f"{script}\n{outlet}", name, group="psu", **options)
+
+
+def test_a_group_is_all_off_before_any_supply_is_switched_on(stage: Stage) -> None:
+    effect = stage.effect(supply(stage, "a", then="on"), stage.agent("", "later"), supply(stage, "b", then="on"))
+
+    async def story() -> None:
+        assert (await effect.perform(act())).result is Result.DONE
+        await eventually(lambda: len(stage.told) == 2)
+        await effect.close()
+
+    asyncio.run(story())
+    assert stage.calls() == ["a off", "b off", "a status", "a on", "b on"]
+
+
+@pytest.mark.parametrize(
+    ("script", "why"),
+    [
+        ("exit 1", r"b off: exit 1 \(1 of 2 supplies of group 'psu' stay off\)"),
+        ("rm $HERE/a.off", "a: a supply of group 'psu' is on again"),
+    ],
+)
+def test_a_group_with_a_supply_that_is_on_proves_nothing(stage: Stage, script: str, why: str) -> None:
+    with pytest.raises(EffectError, match=why):
+        perform(stage.effect(supply(stage, "a", then="on"), supply(stage, "b", script, then="on")))
+    assert not [call for call in stage.calls() if call.endswith(" on")]
+
+
+def test_half_a_group_is_not_used(stage: Stage) -> None:
+    effect = stage.effect(supply(stage, "a"), supply(stage, "b", nodes=(3,)))
+    assert effect.nodes() == (THREE,)
+    with pytest.raises(EffectError, match="group 'psu' has only one agent for this node"):
+        perform(effect, TWO)
+    assert stage.calls() == []
+
+
+def test_an_agent_that_cuts_no_power_is_passed_over(stage: Stage) -> None:
+    scsi, power = stage.agent("", "fence_scsi", then="on"), stage.agent("", "power")
+    assert stage.effect(scsi).nodes() == ()
+    assert perform(stage.effect(scsi, power)).facts == (("agent", power.program),)
+    assert stage.calls() == ["power off"]
+
+
+def test_without_metadata_only_certain_flags_are_omitted(stage: Stage) -> None:
+    options = (("missing-as-off", "No"), ("verbose", Unset(0)), ("plug", "0"), ("mode", "off"))
+    perform(stage.effect(stage.agent('echo "$stdin" >$HERE/stdin', options=options)))
+    assert (stage.here / "stdin").read_text().split() == ["action=off", "plug=0", "mode=off"]
+
+
+def test_the_nodes_whose_agents_depend_on_their_names(stage: Stage) -> None:
+    assert stage.effect(Agent("x")).named() == (THREE,)
+    assert stage.effect(Agent("x", nodes=(2, 4), options=(("plug", "{name}"),))).named() == (TWO,)

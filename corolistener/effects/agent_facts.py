@@ -1,0 +1,97 @@
+"""What a fence agent does, and how it reads its options. Sources: fencing.py of fence-agents, and each agent's metadata.
+
+Most agents test only whether a flag is present, so `missing_as_off=0` switches the flag on. A flag that should be off is
+therefore omitted. The exception is a flag that the agent switches on by default, such as `lanplus` of fence_ilo3.
+"""
+
+import contextlib
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+Options = tuple[tuple[str, str], ...]
+NO = ("0", "no", "off", "false")
+"""The values that fencing.py reads as false."""
+MISSING_AS_OFF = "missing_as_off"
+"""With this flag, an agent reports "off" for a plug that does not exist."""
+DESCRIBED = re.compile(rb"metadata|from fencing import")
+SOURCE_MOST = 1 << 20
+
+
+class Unset(str):
+    """The type of the value of an option that is `false` in the settings. Such an option is certainly a flag."""
+
+
+class Facts(NamedTuple):
+    """The metadata of an agent. The default stands for an agent without metadata.
+
+    - `flags`: the flags that are off unless they are given.
+    - `valued`: all other options.
+    - `powerless`: True if the agent cuts a node's access instead of its power, or cannot switch anything off.
+    """
+
+    flags: frozenset[str] = frozenset((MISSING_AS_OFF,))
+    valued: frozenset[str] = frozenset()
+    powerless: bool = False
+
+    def passed(self, options: Options) -> Options:
+        """Return the options without the flags that are off."""
+        return tuple((key, value) for key, value in options if not self._omitted(plain(key), value))
+
+    def _omitted(self, key: str, value: str) -> bool:
+        return is_no(value) and (key in self.flags or (isinstance(value, Unset) and key not in self.valued))
+
+
+def plain(key: str) -> str:
+    """Return the name of an option as the metadata spells it."""
+    return key.replace("-", "_")
+
+
+def is_no(value: str) -> bool:
+    """Return whether an agent's user means "off" by this value. fencing.py removes double quotes around a value."""
+    return value.strip().strip('"').lower() in NO
+
+
+def trusts_missing(options: Options) -> bool:
+    """Return whether the options switch MISSING_AS_OFF on."""
+    return any(plain(key) == MISSING_AS_OFF and not is_no(value) for key, value in options)
+
+
+def real(program: str) -> str:
+    """Return the path of a program without symbolic links."""
+    return os.path.realpath(program)
+
+
+def worth_asking(program: str, options: Sequence[tuple[str, str]]) -> bool:
+    """Return whether to run the program for its metadata. A script that ignores `action` must not be run without need."""
+    with contextlib.suppress(OSError), Path(program).open("rb") as file:
+        return any(is_no(value) for _, value in options) or bool(DESCRIBED.search(file.read(SOURCE_MOST)))
+    return False
+
+
+def read(metadata: bytes) -> Facts:
+    """Return the facts in an agent's answer to `action=metadata`."""
+    from xml.etree.ElementTree import ParseError, fromstring  # every command reads the settings, and few need XML
+
+    try:
+        root = fromstring(metadata.strip())
+    except (ParseError, LookupError, ValueError):
+        return Facts()
+    options = {
+        plain(each.get("name", "")): _is_flag(content.attrib)
+        for each in root.iterfind("parameters/parameter")
+        for content in each.iterfind("content")
+    }
+    actions = {each.get("name"): each for each in root.iterfind("actions/action")}
+    fabric = "on" in actions and actions["on"].get("automatic") == "1"
+    return Facts(
+        flags=Facts().flags | {name for name, flag in options.items() if flag},
+        valued=frozenset(name for name, flag in options.items() if not flag),
+        powerless=fabric or (bool(actions) and "off" not in actions),
+    )
+
+
+def _is_flag(content: Mapping[str, str]) -> bool:
+    return content.get("type") == "boolean" and is_no(content.get("default") or "0")
