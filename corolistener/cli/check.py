@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli import check_host, check_ring, check_safety, check_vms, ports, render
+from corolistener.cli import check_fencing, check_host, check_ring, check_safety, check_vms, ports, render
 from corolistener.cli.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.verbs import Parser
 from corolistener.client import ClientError, connect_to_read
@@ -410,6 +410,8 @@ HERE = (
     Check("service", _service),
     Check("database", _database, "systemd"),
     Check("fence agent", _agents),
+    Check("fence agent", check_fencing.levels),
+    Check("fence agent", check_fencing.coverage, "the daemon"),
     Check("safety", _safety),
     Check("locks", _locks),
     Check("places", _writable, grave=True),

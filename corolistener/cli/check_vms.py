@@ -9,12 +9,11 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli import check_host, render, vm_words
-from corolistener.cli.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
+from corolistener.cli import check_fencing, check_host, ownership, render, vm_words
+from corolistener.cli.findings import ERROR, OK, WARNING, Check, Finding, Found
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.local_node import node_here
 from corolistener.effects.rivals import rivals
-from corolistener.effects.virtual import identity, weakness
 
 HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
@@ -37,7 +36,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _hook, "the directory of libvirt's hooks"),
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
-        Check("vms", _believed, "the watchdog's driver"),
+        Check("vms", check_fencing.watchdog, "the watchdog's driver"),
         Check("vms", _agents, "the resolver"),
         Check("vms", needs, "the daemon"),
     ]
@@ -133,26 +132,6 @@ def _rivals(found: Found) -> Iterator[Finding]:
     """Check that no other program starts VMs here."""
     for rival in rivals():
         yield Finding(ERROR, "vms", str(rival))
-
-
-def _believed(found: Found) -> Iterator[Finding]:
-    """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
-    fencing = found.settings.fencing
-    device = fencing.watchdog_device
-    if fencing.watchdog == "off":
-        return
-    if os.path.exists(device):
-        yield Finding(OK, "vms", "the watchdog device exists", device)
-        if weak := weakness(identity(device)):
-            level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
-            if fencing.weak_watchdogs:
-                level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
-            yield Finding(level, "vms", f"{weak}, {so}", device)
-    elif fencing.watchdog == "required":
-        yield Finding(ERROR, "vms", "a watchdog is required but missing, so this node gets no VMs", device)
-    else:
-        text = "no watchdog: if this node is lost, a fence agent or an operator must confirm that it is off"
-        yield Finding(WARNING, "vms", text, device)
 
 
 def _agents(found: Found) -> Iterator[Finding]:

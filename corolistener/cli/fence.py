@@ -4,7 +4,7 @@ nodes at once."""
 import argparse
 
 from corolistener.cli import ask, render, waiting
-from corolistener.cli.verbs import Parser
+from corolistener.cli.verbs import Parser, complain
 from corolistener.cli.waiting import Seen
 from corolistener.client import Client
 from corolistener.ids import NodeId
@@ -47,21 +47,34 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
 
 
 def _test(config: str | None, node: str) -> int:
-    """Test the fence agents by running them directly, without the daemon. This reveals errors before a real failure."""
+    """Test the fence agents by running them directly, without the daemon. This reveals errors before a real failure.
+
+    If a daemon runs, also compare the answers with what the daemon knows about the node.
+    """
     import asyncio
 
+    from corolistener.cli import check_fencing
+    from corolistener.cli.findings import ERROR
+    from corolistener.coroconf.facts import read_facts
+    from corolistener.coroconf.tree import parse
     from corolistener.daemon.links import linked
     from corolistener.effects.confstore import Versions
     from corolistener.effects.fence import FenceAgents
+    from corolistener.effects.local_node import node_here
 
     settings = ask.load(config)
-    cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    cluster, text = Versions(settings.cluster.corosync_conf).load()
     node_id = NodeId(ask.meant(node, [(entry.id, entry.name) for entry in cluster.nodes]))
     names = {entry.id: entry.name for entry in cluster.nodes}
     asked = asyncio.run(FenceAgents(settings.agents, names, NodeId(0), linked, lambda code, fields: None).test(node_id))
     for each in asked:
         print(f"{each.program}: node {node_id} is {each.words}" if each.ok else each.words)
-    return int(not all(each.ok for each in asked))
+    here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
+    off = any(each.ok and each.words == "off" for each in asked)
+    findings = list(check_fencing.tested(check_fencing.listed(settings), node_id, here, off))
+    for each in findings:
+        complain(each.text)
+    return int(any(each.level == ERROR for each in findings) or not all(each.ok for each in asked))
 
 
 def _fence(args: argparse.Namespace, node: int) -> int:

@@ -54,6 +54,8 @@ STATUS: Keys = {
     "nodes[].eligible": Key("boolean", "Whether the node can be master."),
     "nodes[].why": Key("array of string", "Why the node cannot be master.", render.WHY),
     "nodes[].unable": Key("string or null", "With the code cannot-serve: the reason, as text."),
+    "nodes[].fences": Key("array of number or null", "The nodes that this node can fence. Null if unknown."),
+    "nodes[].watchdog_ms": Key("number or null", "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."),
     "config": Key("object", "The corosync.conf that is in effect in the cluster."),
     "config.version": Key("number", VERSION),
     "config.sha256": Key("string", SHA256),

@@ -92,7 +92,8 @@ def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
 
 def _row(node: int, ip: str, joined: bool) -> Row:
     row = {"id": node, "name": None, "ip": ip, "status": "joined" if joined else "left", "role": "-", "priority": 0}
-    return {**row, "replication": None, "config_version": None, "member": None, "eligible": None, "why": [], "unable": None}
+    unknown = ("replication", "config_version", "member", "eligible", "unable", "fences", "watchdog_ms")
+    return {**row, **dict.fromkeys(unknown), "why": []}
 
 
 def _get(cmap: Cmap, key: str) -> object:

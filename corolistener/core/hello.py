@@ -63,5 +63,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         arrival=s.group.peers[s.me].arrival if s.me in s.group.peers else None,
         ring_wall_s=s.group.ring_wall_s,
         pid=s.config.pid,
+        fences=s.config.vms.fences,
+        agents_by_name=s.config.vms.agents_by_name,
         protocol=s.config.protocol,
     )

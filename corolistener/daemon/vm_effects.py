@@ -138,6 +138,7 @@ class VmEffects:
             capacity=self.capacity,
             proofs=self.settings.fencing.proofs,
             agents=self.agents.nodes(),
+            agents_by_name=self.agents.named(),
             parallel_starts=self.settings.vms.parallel_starts,
             on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
             disallowed=EvictionPolicy(self.settings.fencing.disallowed),

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import Enum
+from functools import partial
 from typing import Protocol, TypeVar
 
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
@@ -47,6 +48,7 @@ class Taken:
     - `adopted`: True if the watchdog was already armed, and was taken over without a feed.
     - `stoppable`: False if the watchdog cannot be disarmed (nowayout).
     - `descriptor`: the file descriptor to keep for the next process, or None if a daemon restart needs no descriptor.
+    - `pretimeout_ms`: how long before the timeout the device may already end the machine.
     """
 
     identity: str
@@ -54,6 +56,7 @@ class Taken:
     adopted: bool
     stoppable: bool
     descriptor: int | None
+    pretimeout_ms: int = 0
 
 
 class Device(Protocol):
@@ -101,7 +104,7 @@ class Watchdog:
         self._kept, self._keep, self._forget = kept, keep, forget
         self._thread = ThreadPoolExecutor(1, "watchdog", _go_before_others)
         self._feeding: Future[None] | None = None
-        self._armed = False
+        self._taken: Taken | None = None
         self.found: Facts = ()
 
     async def open(self) -> int:
@@ -120,7 +123,6 @@ class Watchdog:
                 raise
             self.found = (("mode", self._mode.value), ("unused", error.why))
             return 0
-        self._armed = True
         return taken.timeout_ms
 
     async def close(self) -> None:
@@ -134,13 +136,13 @@ class Watchdog:
                 await self._feed()
                 return Outcome(Result.DONE)
             case DisarmWatchdog():
-                if not self._armed:
+                if self._taken is None:
                     return Outcome(Result.DONE, facts=(("armed", "no"),))
-                await self._in_thread(self._disarm)
+                await self._in_thread(partial(self._disarm, self._taken))
                 return Outcome(Result.DONE, facts=(("stopped", "yes"),))
 
     async def _feed(self) -> None:
-        if not self._armed:
+        if self._taken is None:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
         if self._feeding is not None and not self._feeding.done():
             raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
@@ -154,11 +156,12 @@ class Watchdog:
 
     def _take(self) -> Taken:
         taken = self._device.take(self._kept, self._timeout_ms)
-        if taken.timeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
+        if taken.timeout_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
             self._device.stop()
             self._device.release()
-            why = f"{taken.identity} has a timeout of {taken.timeout_ms} ms, and a restart may take {self._longer_than_ms} ms"
-            raise EffectError("watchdog", why)
+            less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""
+            why = f"{taken.identity} has a timeout of {taken.timeout_ms} ms{less}"
+            raise EffectError("watchdog", f"{why}, and a restart may take {self._longer_than_ms} ms")
         kept = taken.adopted or (taken.descriptor is not None and self._keep(taken.descriptor))
         self.found = (
             ("mode", self._mode.value),
@@ -169,16 +172,24 @@ class Watchdog:
             ("kept", _word(kept)),
             ("stoppable", _word(taken.stoppable)),
         )
+        self._taken = taken
         return taken
 
-    def _disarm(self) -> None:
-        """Stop the device, then release it.
+    def _disarm(self, taken: Taken) -> None:
+        """Take the descriptor back from systemd, then stop and release the device.
 
-        If the process dies between the two steps, the device either is already stopped or will reset the machine.
+        If the process dies between the steps, the device either is already stopped or will reset the machine. The next process
+        never gets the descriptor of a stopped device, which it could not tell from a running one (IPMI).
         """
-        self._device.stop()
-        self._armed = False
-        self._forget()
+        if taken.stoppable:
+            self._forget()
+        try:
+            self._device.stop()
+        except EffectError:
+            if taken.stoppable and taken.descriptor is not None:
+                self._keep(taken.descriptor)
+            raise
+        self._taken = None
         self._device.release()
 
 

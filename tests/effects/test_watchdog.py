@@ -4,6 +4,7 @@ import asyncio
 import os
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -79,7 +80,7 @@ def test_armed_kept_fed_and_disarmed(mode: Mode) -> None:
         await dog.close()
 
     asyncio.run(story())
-    assert device.done == ["arm", "keep 7", "feed", "stop", "forget", "release"]
+    assert device.done == ["arm", "keep 7", "feed", "forget", "stop", "release"]
     assert len(device.threads) == 1
     assert threading.get_ident() not in device.threads
 
@@ -137,6 +138,17 @@ def test_a_timeout_shorter_than_a_restart_is_of_no_use() -> None:
 
     asyncio.run(story())
     assert device.done == ["arm", "stop", "release"] * 2
+
+
+def test_a_pretimeout_that_stays_on_shortens_the_time_for_a_restart() -> None:
+    class Early(Drawn):
+        def take(self, kept: int | None, timeout_ms: int) -> Taken:
+            return replace(super().take(kept, timeout_ms), pretimeout_ms=9000)
+
+    device = Early()
+    with pytest.raises(EffectError, match="10000 ms less a pretimeout of 9000 ms, and a restart may take 5000 ms"):
+        asyncio.run(Watchdog(Mode.REQUIRED, device, 10_000, longer_than_ms=5000).open())
+    assert device.done == ["arm", "stop", "release"]
 
 
 def test_a_short_timeout_is_better_than_a_certain_reset() -> None:

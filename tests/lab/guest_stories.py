@@ -28,9 +28,17 @@ def tell(**facts: object) -> None:
     print("story:", *(f"{name}={value}" for name, value in facts.items()), flush=True)
 
 
+def read(path: Path) -> str:
+    return path.read_text().strip()
+
+
+def write(path: Path, text: str) -> None:
+    path.write_text(text)
+
+
 def state() -> str:
     """Return whether the kernel considers the device armed."""
-    return STATE.read_text().strip()
+    return read(STATE)
 
 
 def watchdog(timeout_ms: int, mode: Mode = Mode.REQUIRED, **options: object) -> Watchdog:
@@ -179,7 +187,47 @@ async def nowayout() -> None:
     await asyncio.sleep(LONG_S)
 
 
-STORIES = {each.__name__: each for each in (fed, killed, adopted, nowayout)}
+async def rearmed() -> None:
+    """A process disarms the watchdog cleanly. The next process arms it and dies, which must not stop the watchdog."""
+
+    async def first() -> None:
+        dog = watchdog(3000)
+        await dog.open()
+        await disarm(dog)
+
+    async def second() -> None:
+        tell(timeout_ms=await watchdog(3000).open())
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    tell(ended=child(first))
+    tell(ended=child(second), state=state())
+    await asyncio.sleep(LONG_S)
+
+
+async def ipmi() -> None:
+    """IPMI's driver, loaded with a pretimeout that would end the machine after one second. Then as `adopted` and `rearmed`."""
+    parameters = Path("/sys/module/ipmi_watchdog/parameters")
+    write(parameters / "action", "none")
+    harmless = watchdog(4000, Mode.AUTOMATIC)
+    tell(timeout_ms=await harmless.open(), unused=dict(harmless.found)["unused"])
+    write(parameters / "action", "reset")
+    dog = watchdog(4000)
+    tell(opened=await dog.open(), **dict(dog.found))
+    tell(pretimeout=read(parameters / "pretimeout"))
+    await feed_for(dog, 5)
+    await disarm(dog)
+    await asyncio.sleep(5)
+    tell(alive=True)
+    kept = DeviceFile().take(None, 3000).descriptor
+    assert kept is not None
+    for _ in range(int(LONG_S / EVERY_S)):
+        again = watchdog(60_000, kept=os.dup(kept))
+        tell(timeout_ms=await again.open(), adopted=dict(again.found)["adopted"])
+        await again.close()
+        await asyncio.sleep(EVERY_S)
+
+
+STORIES = {each.__name__: each for each in (fed, killed, adopted, nowayout, rearmed, ipmi)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

@@ -26,6 +26,7 @@ MODULES = CHECKOUT / ".guest/lib"
 QEMU, BUSYBOX = "qemu-system-x86_64", "busybox"
 PRESS = "guest: press the power button"
 MEMORY = "256M"
+BMC = ("-device", "ipmi-bmc-sim,id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc")
 LIMIT_S = 600  # usually it takes 15 s; without KVM, on a busy machine, a guest is ten times slower
 
 # Pid 1. When its program has ended, it ends the guest by itself. Any other end of the guest was not the program's doing.
@@ -34,7 +35,7 @@ busybox mount -t proc proc /proc
 busybox mount -t sysfs sys /sys
 busybox mount -t devtmpfs dev /dev
 busybox modprobe -a virtio_pci 9pnet_virtio 9p {drivers}
-busybox modprobe i6300esb {dog}
+{dog}
 busybox mount -t 9p -o ro,trans=virtio,version=9p2000.L,msize=131072,cache=loose host /host
 for each in dev proc sys; do busybox mount --bind /$each /host/$each; done
 busybox mount -t tmpfs tmpfs /host/run
@@ -90,24 +91,28 @@ def accelerator() -> list[str]:
     return ["-accel", "tcg", "-icount", "shift=2"]
 
 
-def play(story: str, *, dog: str = "", module: str = "lab.guest_stories", drivers: str = "") -> Told:
-    """Run a story of `module` in a new guest. `dog`: the options for its watchdog driver. `drivers`: more kernel modules."""
+def play(story: str, *, dog: str = "", module: str = "lab.guest_stories", drivers: str = "", bmc: str = "") -> Told:
+    """Run a story of `module` in a new guest. `dog`: the options for its watchdog driver. `drivers`: more kernel modules.
+
+    With `bmc`, the options for ipmi_watchdog, the guest's watchdog is that of an IPMI controller instead of i6300esb.
+    """
     python = [sys.executable, "-u", "-B", "-m", module, story]
     command = ["/usr/bin/env", "-i", f"PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests", "PATH=/usr/bin:/bin:/usr/sbin", *python]
-    return boot(RUN.format(command=shlex.join(command)), dog=dog, drivers=drivers)
+    return boot(RUN.format(command=shlex.join(command)), dog=dog, drivers=drivers, bmc=bmc)
 
 
-def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "") -> Told:
+def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "", bmc: str = "") -> Told:
     """Boot a guest whose pid 1 continues with the shell lines `then`, and watch it until it ends.
 
     Raise LabError with the console's text if it has not ended after LIMIT_S. Nothing of the guest is left in any case.
     """
     with tempfile.TemporaryDirectory(prefix=f"corolab-{os.getpid()}-guest-") as place:
         directory = Path(place)
-        initramfs(directory, INIT.format(dog=dog, then=then, drivers=drivers))
+        load = f"busybox modprobe ipmi_si; busybox modprobe ipmi_watchdog {bmc}" if bmc else f"busybox modprobe i6300esb {dog}"
+        initramfs(directory, INIT.format(dog=load, then=then, drivers=drivers))
         console = directory / "console"
         ours, its = socket.socketpair()
-        with ours, _process(arguments(directory, its.fileno(), memory), its):
+        with ours, _process([*arguments(directory, its.fileno(), memory), *(BMC if bmc else ())], its):
             try:
                 events = watch(ours, console)
             except TimeoutError:

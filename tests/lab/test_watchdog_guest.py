@@ -67,6 +67,31 @@ def test_the_death_of_the_process_disarms_nothing() -> None:
     assert told.bitten, told
 
 
+def test_a_clean_disarm_does_not_let_the_next_death_stop_the_watchdog() -> None:
+    """The kernel remembers the magic character of a stopped watchdog, even after the device was closed."""
+    told = guest.play("rearmed")
+    in_order(told, r"disarmed=yes", r"timeout_ms=3000", r"ended=-9 state=active")
+    assert told.bitten, told
+
+
+def test_the_watchdog_of_ipmi() -> None:
+    """QEMU's BMC resets the machine without the event WATCHDOG."""
+    told = guest.play("ipmi", bmc="timeout=10 pretimeout=3 preaction=pre_int preop=preop_panic")
+    again = r"timeout_ms=3000 adopted=yes"
+    in_order(
+        told,
+        r"timeout_ms=0 unused=.*action=none",
+        r"opened=4000 .*identity=IPMI .*stoppable=yes",
+        r"pretimeout=0",
+        r"fed_s=5 ",
+        r"disarmed=yes",
+        r"alive=True",
+        *[again] * 3,
+    )
+    assert "Kernel panic" not in told.console
+    assert [name for name, _ in told.events] == ["guest-reset"], told
+
+
 def test_adoption_feeds_nothing() -> None:
     """The machine is reset, however often the device is adopted. Adoption also arms a stopped but unreleased device."""
     told = guest.play("adopted")

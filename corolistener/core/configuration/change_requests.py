@@ -90,6 +90,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
       that by restoring a removed node that is switched off.
     - An operator's file changes more than one vote at once.
     - The file omits a node that may still run VMs or the service. A new machine with its node id would be mistaken for it.
+    - An operator's file renames a node whose fence agents depend on its name. They would fail, or switch off another machine.
     """
     request, cluster = s.transaction.request, outcome.cluster
     if ticket != s.transaction.ticket or request is None or cluster is None:
@@ -103,7 +104,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
         )
         return Outcome(Result.FAILED, f"{why}: `corolistener votes` changes them one at a time")
-    why = _omits_unproven(s, cluster, request.operators)
+    why = _omits_unproven(s, cluster, request.operators) or (_disconnects_agents(s, cluster) if request.operators else "")
     return Outcome(Result.FAILED, why) if why else outcome
 
 
@@ -116,6 +117,18 @@ def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) ->
             names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
             mend = f"`corolistener fence {node}`, or switch it off and `corolistener fence --confirm {node}`"
             return f"node {node} may still run {names}, and nothing proves that it does not: {mend}"
+    return ""
+
+
+def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
+    """Return why the file must not rename a node, or ''. Only the settings of the members are known."""
+    names = {entry.id: entry.name for entry in cluster.nodes}
+    for entry in s.in_force.nodes:
+        users = [str(node) for node, peer in sorted(s.group.peers.items()) if entry.id in peer.agents_by_name]
+        if users and names.get(entry.id, entry.name) != entry.name:
+            why = f"the fence agents of node {entry.id} depend on its name {entry.name!r} in the settings of node"
+            mend = f"give it a [[fencing.agent]] with `nodes = [{entry.id}]` and without {{name}} there, and reload the daemons"
+            return f"{why} {', '.join(users)}: first {mend}"
     return ""
 
 

@@ -46,6 +46,8 @@ class Peer:
     protocol: int = FIRST
     """The highest protocol level that the member supports."""
     arrival: Arrival = Arrival()
+    fences: tuple[NodeId, ...] | None = None
+    agents_by_name: tuple[NodeId, ...] = ()
 
 
 NOWHERE = Epoch()
@@ -72,6 +74,8 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
         relied_on=hello.relied_on,
         hypervisor=hello.hypervisor,
         unable=hello.unable,
+        fences=hello.fences,
+        agents_by_name=hello.agents_by_name,
         inventory=hello.inventory,
         protocol=hello.protocol,
         arrival=Arrival(hello.ring.seq, hello.ring_wall_s) if behind or hello.arrival is None else hello.arrival,

@@ -180,6 +180,7 @@ class VmConfig:
     - `capacity`: the capacity that the node offers to VMs; None if no VMs may be placed on the node.
     - `proofs`: the accepted kinds of proof that a lost node runs nothing.
     - `agents`: the nodes that this node can fence.
+    - `agents_by_name`: the nodes whose fence agents depend on the node's name.
     - `parallel_starts`: how many VMs may start on a node at once.
     - `weak`: why this node's watchdog may stop counting when the node hangs or is paused; '' if the watchdog is reliable.
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
@@ -194,6 +195,12 @@ class VmConfig:
     disallowed: EvictionPolicy = EvictionPolicy.KILL
     weak: str = ""
     weak_watchdogs: bool = False
+    agents_by_name: tuple[NodeId, ...] = ()
+
+    @property
+    def fences(self) -> tuple[NodeId, ...]:
+        """The nodes that this node fences when it is master."""
+        return self.agents if ProofKind.AGENT in self.proofs else ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,10 @@ class Hello:
     ring_wall_s: int = 0
     """The Unix time at which the sender entered this ring. Used as `arrival` if the sender is new or is
     rejoining the cluster."""
+    fences: tuple[NodeId, ...] | None = None
+    """The nodes that the sender can fence; None in older versions."""
+    agents_by_name: tuple[NodeId, ...] = ()
+    """The nodes whose fence agents on the sender depend on the node's name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,6 +34,10 @@ class NodeStatus:
     obstacles: tuple[str, ...]
     unable: str = ""
     """Why the node cannot be master, as its daemon reports it; '' if it can."""
+    fences: tuple[NodeId, ...] | None = None
+    """The nodes that this node can fence; None if its daemon has not reported them."""
+    watchdog_ms: int | None = None
+    """The timeout of the watchdog that the node has announced; 0 without a watchdog, None if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,9 +197,19 @@ def _nodes(s: StatusScope) -> tuple[NodeStatus, ...]:
             if entry.id in standing
             else (),
             unable=group.peers[entry.id].unable if entry.id in group.peers else "",
+            fences=group.peers[entry.id].fences if entry.id in group.peers else None,
+            watchdog_ms=_watchdog_ms(s, entry.id),
         )
         for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)
     )
+
+
+def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
+    if node == s.me:
+        return s.watchdog.timeout_ms
+    peer = s.group.peers.get(node)
+    known = peer.known if peer is not None else s.replica.ledger.known.get(node)
+    return None if known is None else known.watchdog_ms
 
 
 def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:

@@ -27,7 +27,7 @@ ADDED: dict[str, dict[str, Frame]] = {
             **dict.fromkeys(("held_back_by", "differences", "missing_links"), ()),
             "corosync_stopped": False,
         },
-        "nodes": {"unable": None},
+        "nodes": dict.fromkeys(("unable", "fences", "watchdog_ms")),
         "address": {"appeared": ()},
         "ledger": dict.fromkeys(("doubt", "waits", "owner")),
         "owed": {"agent_waits_ms": 0},

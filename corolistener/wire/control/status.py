@@ -134,6 +134,8 @@ def _node_frame(node: NodeStatus, status: Status) -> Frame:
         "eligible": node.member and not node.obstacles,
         "why": list(node.obstacles) if node.member else ["no-daemon" if node.joined else "left"],
         "unable": node.unable or None,
+        "fences": None if node.fences is None else list(node.fences),
+        "watchdog_ms": node.watchdog_ms,
     }
 
 
