@@ -8,6 +8,7 @@ import json
 import shlex
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +18,7 @@ from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
 
 if TYPE_CHECKING:
     from corolistener.effects.confstore import Version, Versions
-    from corolistener.effects.pull import PullResult
+    from corolistener.effects.pull import Pull, PullResult
 
 ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
 PUSHED = "pushed file"
@@ -183,10 +184,25 @@ def _pull(args: argparse.Namespace) -> int:
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
     found = pull(wanted)
+    if not args.source and any(each.id != found.local for each in found.answers) and found.result is Pulled.CURRENT:
+        found = _given_way(wanted, found)
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
     return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+
+
+def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
+    """Replace the local file if most nodes have other ring settings under the same version. Return the updated report."""
+    from corolistener.effects.confstore import Versions
+    from corolistener.effects.outvoted import give_way
+    from corolistener.effects.pull import Pulled
+
+    versions = Versions(wanted.conf)
+    if (lost := give_way(wanted, versions)) is None:
+        return found
+    warning = f"nodes {', '.join(map(str, lost.nodes))} have other ring settings: the local file was moved to {lost.kept}"
+    return replace(found, result=Pulled.INSTALLED, chosen=versions.present().id, warnings=(warning,))
 
 
 def _report_pull(found: "PullResult") -> None:

@@ -8,7 +8,7 @@ from typing import assert_never
 
 from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
-from corolistener.core.configuration import change_requests, coordinator
+from corolistener.core.configuration import change_requests, coordinator, reloads
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, mastership, service_limits
 from corolistener.core.membership import admission, belonging, carriage, connectivity, recount, view_changes
@@ -52,7 +52,7 @@ from corolistener.core.protocol.events import (
     VotesCounted,
     WatchdogArmed,
 )
-from corolistener.core.protocol.link_events import Linked, LinksSurveyed
+from corolistener.core.protocol.link_events import CorosyncReloaded, Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
@@ -125,7 +125,7 @@ class Core(Questions):
                 pass
             case Finished():
                 outcomes.deliver(s, event, now)
-            case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost():
+            case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
                 self._of_corosync(event, now)
             case BadMessage(sender, why):
                 carriage.bad_message(s, sender, why)
@@ -153,7 +153,7 @@ class Core(Questions):
                 assert_never(event)
 
     def _of_corosync(
-        self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost, now: Instant
+        self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
     ) -> None:
         s = self.state
         match event:
@@ -168,6 +168,8 @@ class Core(Questions):
                 reactions.take(s, view_changes.votes_counted(s, event), now)
             case CorosyncLost():
                 reactions.take(s, view_changes.corosync_lost(s, now), now)
+            case CorosyncReloaded():
+                reloads.reloaded(s, now)
             case _:
                 assert_never(event)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from corolistener.core.configuration import coordinator
+from corolistener.core.configuration import coordinator, reloads
 from corolistener.core.fencing import agents
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, mastership, standby
@@ -31,6 +31,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.AGENTS: agents.fenced,
     Owner.TRANSACTION: coordinator.finished,
     Owner.LOCAL_FILE: _local_file,
+    Owner.RELOADS: reloads.finished,
     Owner.INSTANCES: reconciler.finished,
     Owner.WATCHDOG: watchdog.fed,
     Owner.DUTIES: mastership.finished,

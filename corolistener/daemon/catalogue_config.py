@@ -31,6 +31,12 @@ CONFIG: dict[str, Entry] = {
     "config-offered": Entry(
         INFO, "A new version of corosync.conf is offered to the members.", fields=("version", "sha", "cause")
     ),
+    "config-outvoted": Entry(
+        WARNING,
+        "corosync reloaded a corosync.conf that only this node had. The file was replaced by the file of the listed nodes.",
+        "The field `kept` gives the path of a copy of the old file. To change all nodes, run `corolistener config push`.",
+        fields=("nodes", "kept", "corosync"),
+    ),
     "config-pull-unavailable": Entry(
         WARNING,
         "Other nodes cannot fetch corosync.conf from this node.",

@@ -18,6 +18,7 @@ from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import KillNode
 from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.link_events import CorosyncReloaded
 from corolistener.core.protocol.messages import Message
 from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
@@ -40,6 +41,7 @@ RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
 RENUMBERED_S = 1.0
 EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
 TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
+RELOADING = "config.totemconfig_reload_in_progress"
 
 _DEPARTURES = {
     cpg.Reason.LEAVE: events.Departure.LEAVE,
@@ -72,7 +74,7 @@ class _Handles:
             self.group = self._own(cpg.Cpg())
             self._me = self.group.local_nodeid()
             self._running = f"runtime.members.{self._me}.config_version"
-            for key in (*TIMERS, self._running):
+            for key in (*TIMERS, self._running, RELOADING):
                 self.map.track_add(key)
             self.found, self.runs = self.timers(), self.running()
             """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
@@ -222,7 +224,7 @@ class Membership:
         self._watch(handles.group, self._from_cpg)
         self._watch(handles.quorum, self._from_quorum)
         self._watch(handles.votes, lambda _: self._count.set())
-        self._watch(handles.map, lambda _: self._time.set())
+        self._watch(handles.map, self._from_cmap)
         self._time.set()
         self._count.set()
         try:
@@ -287,6 +289,11 @@ class Membership:
                 case _:
                     pass
         self._post(found)
+
+    def _from_cmap(self, values: list[Any]) -> None:
+        self._time.set()
+        if any(value.key == RELOADING for value in values):
+            self._post([CorosyncReloaded()])
 
     def _from_quorum(self, values: list[Any]) -> None:
         found: list[Heard] = []
@@ -371,6 +378,10 @@ class Membership:
             await asyncio.to_thread(_renumber, old, new)
             # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
             self._tell_running(await asyncio.to_thread(handles.running))
+
+    async def load_again(self, restart: bool) -> None:
+        """Restart the local corosync, or request one reload. Raises CsError or OSError."""
+        await detached(units.end_corosync if restart else _reload_once)
 
     async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
         """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
@@ -457,6 +468,11 @@ def _reload(version: int, names: Sequence[str]) -> None:
                     return
             time.sleep(AGAIN_S)
         raise EffectError("reload", f"corosync still runs version {values.get(key)!r}, not {version}; its log says why")
+
+
+def _reload_once() -> None:
+    with cfg.Cfg() as handle:
+        handle.reload_config()
 
 
 def _comes_true(condition: Callable[[], bool], seconds: float) -> bool:

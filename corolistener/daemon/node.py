@@ -34,6 +34,7 @@ from corolistener.effects.held import Claim, Held
 from corolistener.effects.ledger_store import Memory
 from corolistener.effects.lockfiles import LockFiles
 from corolistener.effects.probes import Needs, Probes, directories
+from corolistener.effects.pull import Pull
 from corolistener.effects.service import Service
 from corolistener.effects.store.record import Moment
 from corolistener.effects.watchdog import Device
@@ -85,6 +86,7 @@ class Node:
         self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
+        self.config_file.asking = self.asking
         self.memory = Memory(settings.paths.state, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.probes = Probes(self._needs(), self.observe, self.service.problems)
@@ -136,6 +138,11 @@ class Node:
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *told, found, probed])
         self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
+
+    def asking(self) -> Pull:
+        """Return the parameters with which this node asks the other nodes for their corosync.conf."""
+        cluster = self.settings.cluster
+        return Pull(Path(cluster.corosync_conf), (Path(cluster.key_file), AUTHKEY), cluster.pull_port, me=self.config.me)
 
     def _needs(self) -> Needs:
         """Return the directories, device, hooks and systemd unit that this node needs in order to be master."""

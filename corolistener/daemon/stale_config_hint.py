@@ -5,13 +5,12 @@ not explain how to fix the problem.
 """
 
 import asyncio
-from pathlib import Path
+from dataclasses import replace
 
 from corolistener.core.model.view import NO_RING
 from corolistener.daemon.node import Node
 from corolistener.effects.hanging_call import detached
-from corolistener.effects.keys import AUTHKEY
-from corolistener.effects.pull import TIMEOUT_S, Answered, Pull, PullResult, compare
+from corolistener.effects.pull import TIMEOUT_S, Answered, PullResult, compare
 from corolistener.errors import CorolistenerError
 
 LOOK_S, ASK_AGAIN_S, TELL_AGAIN_S, SOON_S = 2.0, 15.0, 60.0, 2.0
@@ -41,9 +40,7 @@ async def tell(node: Node) -> None:
 
 def _compared(node: Node, timeout_s: float) -> PullResult | None:
     """Compare corosync.conf with the files of the other nodes. Return None if the comparison fails."""
-    cluster = node.settings.cluster
-    keys = (Path(cluster.key_file), AUTHKEY)
     try:
-        return compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=timeout_s, me=node.config.me))
+        return compare(replace(node.asking(), timeout_s=timeout_s))
     except CorolistenerError:
         return None

@@ -8,6 +8,7 @@ updates the version number in its running corosync.
 """
 
 import contextlib
+import hashlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -16,15 +17,17 @@ from typing import Protocol
 from corolistener.confchange.apply import ConfigAction, carry_out, config_id
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig, ReloadConfig, WithdrawConfig
+from corolistener.core.protocol.corosync_actions import MendConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import with_version
 from corolistener.coroconf.successor import same_for_corosync
 from corolistener.coroconf.tree import parse
 from corolistener.corosync.errors import CsError
-from corolistener.effects import corosync_check
+from corolistener.effects import corosync_check, outvoted
 from corolistener.effects.confstore import EDITED, Undone, Versions
 from corolistener.effects.hanging_call import detached
+from corolistener.effects.pull import Pull
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
 from corolistener.ids import NodeId
 
@@ -41,6 +44,10 @@ class Corosync(Protocol):
 
     async def renumber(self, old: int, new: int) -> None:
         """If the local corosync uses configuration version `old`, change that number to `new` without a reload."""
+        ...
+
+    async def load_again(self, restart: bool) -> None:
+        """Make the local corosync read its file again, whatever version it uses: by a restart, or else by a reload."""
         ...
 
 
@@ -64,6 +71,8 @@ class ConfigFile:
         self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
         self.on_replaced: Callable[[str], None] = lambda path: None
         """Called when a manual edit of corosync.conf is overwritten. The argument is the path of the edit's backup copy."""
+        self.asking: Callable[[], Pull] = lambda: Pull(Path(path), me=me)
+        """Returns the keys and the port with which the other nodes are asked for their files."""
         self.undone: Undone | None = None
         """The last rollback that is recorded on the disk."""
 
@@ -71,12 +80,14 @@ class ConfigFile:
         """Return the parsed cluster configuration and the bytes of the file. Raises ConfigError."""
         return self.versions.load()
 
-    async def perform(self, action: ConfigAction) -> Outcome:
+    async def perform(self, action: ConfigAction | MendConfig) -> Outcome:
         """Perform the action. Returns FAILED for a problem with the configuration. Raises EffectError for a system error.
 
         In a DONE outcome, `cluster` describes the file that is now in place. The exception is a reload, which changes no file.
         If the action is cancelled, its thread keeps running. The directory lock makes the next action wait for that thread.
         """
+        if isinstance(action, MendConfig):
+            return await self._mend(action)
         try:
             before = await detached(self._present) if isinstance(action, InstallConfig | WithdrawConfig) else b""
             if (
@@ -96,6 +107,25 @@ class ConfigFile:
         if before:
             await self._renumber(before)
         return outcome
+
+    async def _mend(self, action: MendConfig) -> Outcome:
+        if hashlib.sha256(await detached(self._present)).hexdigest() == action.in_force.sha256:
+            return Outcome(Result.DONE)
+        try:
+            lost = await detached(partial(outvoted.give_way, self.asking(), self.versions, action.known))
+            if lost is None:
+                return Outcome(Result.DONE)
+            cluster, _ = await detached(self.load)
+        except ConfigError as error:
+            return Outcome(Result.FAILED, why=str(error))
+        how = "restarted" if lost.cut else "reloaded"
+        facts = (("nodes", ",".join(map(str, lost.nodes))), ("kept", lost.kept), ("corosync", how))
+        try:
+            await self._corosync.load_again(restart=lost.cut)
+        except (CorolistenerError, CsError, OSError) as error:
+            why = f"corosync still uses the replaced file ({error}): run `systemctl restart corosync`"
+            return Outcome(Result.FAILED, why, facts[:-1], cluster)
+        return Outcome(Result.DONE, facts=facts, cluster=cluster)
 
     def _present(self) -> bytes:
         with contextlib.suppress(ConfigError):

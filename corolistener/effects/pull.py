@@ -88,6 +88,7 @@ class Pull:
     - `events`: an encoded query for events from each node's store (effects/store/sharing).
     - `leaver`: the id of a node that has left the ring. The member is asked to remove that node from the nodelist.
     - `rotation`: a step of a key rotation that the member is asked to perform.
+    - `nodes`: if set, the addresses of each node to ask, instead of the addresses in `conf`.
     """
 
     conf: Path
@@ -103,6 +104,7 @@ class Pull:
     events: bytes = b""
     leaver: NodeId | None = None
     rotation: wire.Rotation | None = None
+    nodes: tuple[tuple[str, ...], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,12 +245,12 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
 
 
 def _local(wanted: Pull) -> Local | None:
-    """Read the local corosync.conf. An unusable file raises ConfigError. If `wanted.source` is set, returns None instead."""
+    """Read the local corosync.conf. An unusable file raises ConfigError, or gives None if `wanted` names the addresses."""
     try:
         text = Versions(wanted.conf).read()
         facts = read_facts(parse(text, str(wanted.conf)))
     except ConfigError as error:
-        if wanted.source:
+        if wanted.source or wanted.nodes:
             return None
         raise ConfigError(error.path, error.line, f"{error.why}; `config pull --from ADDRESS` asks a member") from None
     return Local(cluster_facts(facts, text).id, text, facts)
@@ -256,6 +258,8 @@ def _local(wanted: Pull) -> Local | None:
 
 def _addresses(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
     """Return the addresses of each node to query. Resolving host names takes at most LOOK_UP_S."""
+    if wanted.nodes:
+        return list(wanted.nodes)
     if wanted.source or local is None:
         return [(wanted.source,)]
     here = wanted.me or node_here(local.facts.nodes)

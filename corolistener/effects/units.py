@@ -1,6 +1,8 @@
 """Installs, enables and restarts the systemd units of corosync and corolistener. Blocks."""
 
+import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -14,6 +16,7 @@ SYSTEMD = Path("/run/systemd/system")
 UNITS = ("corosync.service", "corolistener.service")
 DAEMON = UNITS[1:]
 """Only the daemon's systemd unit, for commands that must not affect corosync."""
+COROSYNC_PID = Path("/run/corosync.pid")
 ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
@@ -151,6 +154,17 @@ def stop_corosync() -> None:
 def start_corosync() -> None:
     """Start corosync, but do not wait for it, because the unit first fetches the newest corosync.conf. Raises EffectError."""
     _must(ALONE, "start", "--no-block", UNITS[0])
+
+
+def end_corosync() -> None:
+    """Send SIGTERM to corosync. Its unit then starts it again (Restart=always). Raises OSError.
+
+    corosync's own shutdown request needs a working ring. So does `systemctl restart`, whose ExecStop= sends that request.
+    """
+    pid = COROSYNC_PID.read_text().strip()
+    if not pid.isdigit() or Path("/proc", pid, "comm").read_text() != "corosync\n":
+        raise OSError(f"{COROSYNC_PID} does not name corosync")
+    os.kill(int(pid), signal.SIGTERM)
 
 
 def _must(*words: str, limit_s: float = LIMIT_S) -> None:

@@ -43,6 +43,9 @@ class Corosync:
     async def renumber(self, old: int, new: int) -> None:
         self.renumbered.append((old, new))
 
+    async def load_again(self, restart: bool) -> None:
+        raise AssertionError("only MendConfig asks for this, and it needs other nodes")
+
 
 @dataclass
 class Here:

@@ -18,7 +18,7 @@ from corolistener.core.model.edits import Change
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.corosync_actions import MendConfig, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
@@ -377,6 +377,7 @@ TicketedAction = (
     | InstallConfig
     | WithdrawConfig
     | ReloadConfig
+    | MendConfig
     | Record
     | StartVm
     | ResumeVm

@@ -1,7 +1,8 @@
-"""Actions that control the local corosync. Lane `corosync`."""
+"""Actions that control the local corosync."""
 
 from dataclasses import dataclass
 
+from corolistener.core.model.config import ConfigId
 from corolistener.ids import Ticket
 
 
@@ -25,3 +26,15 @@ class StartCorosync:
     """Start corosync on this node. Lane `corosync`."""
 
     ticket: Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class MendConfig:
+    """If corosync.conf must give way to the file of most nodes, replace it, and make corosync use the new file. Lane `config`.
+
+    `known` is the file that the daemon last stored or accepted. The outcome has a `cluster` only if the file was replaced.
+    """
+
+    ticket: Ticket
+    known: ConfigId
+    in_force: ConfigId

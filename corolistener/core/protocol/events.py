@@ -10,7 +10,7 @@ from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Lock
-from corolistener.core.protocol.link_events import Linked, LinksSurveyed
+from corolistener.core.protocol.link_events import CorosyncReloaded, Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, Ticket, VmName
@@ -389,6 +389,7 @@ Event = (
     | WatchdogArmed
     | Linked
     | LinksSurveyed
+    | CorosyncReloaded
     | ConfirmAsked
     | AlarmAsked
     | RequestMade

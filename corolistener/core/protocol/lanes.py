@@ -35,7 +35,7 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.corosync_actions import MendConfig, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
 
 LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
@@ -51,7 +51,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "lock"
         case TakeDatabase() | FollowDatabase() | RelocateVms() | StartService() | StopService() | KillService():
             return "service"
-        case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig() | ReloadConfig():
+        case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig() | ReloadConfig() | MendConfig():
             return "config"
         case Record() | KeepDefinitions() | ReadDefinition():
             return "store"

@@ -1,4 +1,4 @@
-"""Events about corosync's knet links."""
+"""Events about corosync's knet links, and about reloads, which may cut them."""
 
 from dataclasses import dataclass
 
@@ -21,3 +21,8 @@ class LinksSurveyed:
     """
 
     links: tuple[tuple[NodeId, tuple[NodeId, ...]], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CorosyncReloaded:
+    """corosync has read its file again, or has tried to. All nodes of the ring do this together, each with its own file."""

@@ -23,6 +23,7 @@ class NoteCode(Enum):
     FOREIGN_COROSYNC = "corosync-foreign"
     SMALLER_CLAIM = "quorum-not-enough"
     LINK_MISSING = "link-missing"
+    OUTVOTED = "config-outvoted"
     COROSYNC_STOPPED = "corosync-stopped"
     COROSYNC_STARTED = "corosync-started"
     RECOUNTED = "votes-recounted"

@@ -17,6 +17,7 @@ class Owner(Enum):
     AGENTS = "agents"
     TRANSACTION = "transaction"
     LOCAL_FILE = "local-file"
+    RELOADS = "reloads"
     INSTANCES = "instances"
     WATCHDOG = "watchdog"
     DUTIES = "duties"

@@ -1,0 +1,57 @@
+"""Decides whether one node's corosync.conf must give way to the file of the other nodes (decisions/0044). Pure functions."""
+
+from collections.abc import Mapping
+
+from corolistener.confchange.apply import config_id
+from corolistener.core.model.config import ConfigId
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.successor import same_for_ring
+from corolistener.coroconf.tree import parse
+from corolistener.errors import ConfigError
+from corolistener.ids import NodeId
+
+CRYPTO = tuple(f"totem.{key}" for key in ("key", "keyfile", "secauth", "crypto_model", "crypto_cipher", "crypto_hash"))
+
+
+def prevailing(own: bytes, others: Mapping[NodeId, bytes], me: NodeId, known: ConfigId | None = None) -> tuple[NodeId, ...]:
+    """Return the nodes whose file must replace the file `own` of node `me`; () if `own` stays. Use the first node's text.
+
+    `others` are valid files. `known` is the file that the daemon last stored or accepted, or None outside the daemon.
+    """
+    for text in others.values():
+        holders = [node for node, each in others.items() if _alike(text, each)]
+        listed = {node.nodeid for node in read_facts(parse(text)).nodes}
+        if me in listed and 2 * len(listed.intersection(holders) - {me}) > len(listed):
+            holders.sort(key=lambda node: (config_id(others[node]) != known, node))
+            return tuple(holders) if _gives_way(own, others[holders[0]], known) else ()
+    return ()
+
+
+def _alike(one: bytes, other: bytes) -> bool:
+    return config_id(one).version == config_id(other).version and same_for_ring(one, other)
+
+
+def _gives_way(own: bytes, theirs: bytes, known: ConfigId | None) -> bool:
+    """Return whether `own` is a damaged copy of `theirs`, and not a step in a change of the cluster's file."""
+    common = config_id(theirs)
+    try:
+        mine = config_id(own)
+    except ConfigError:
+        return common == known
+    if same_for_ring(own, theirs):
+        return False
+    if mine.version == common.version:
+        return True
+    # The cluster may adopt a manual edit with a higher version, but not if the edit has already broken the ring.
+    return known not in (None, mine) and (mine.version < common.version or cuts_links(own, theirs))
+
+
+def cuts_links(own: bytes, theirs: bytes) -> bool:
+    """Return whether a corosync that has loaded `own` may be unable to exchange packets with a node that uses `theirs`."""
+    try:
+        mine, common = parse(own), parse(theirs)
+        addresses = {node.nodeid: node.addresses for node in read_facts(mine).nodes}
+    except ConfigError:
+        return False  # corosync does not load such a file
+    moved = any(addresses.get(node.nodeid) != node.addresses for node in read_facts(common).nodes)
+    return moved or any(mine.get(key) != common.get(key) for key in CRYPTO)
