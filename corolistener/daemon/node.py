@@ -30,7 +30,8 @@ from corolistener.daemon.vm_effects import VmEffects
 from corolistener.daemon.waiting import StepCallbacks
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.confdist import ConfigFile
-from corolistener.effects.held import Claim, Held
+from corolistener.effects.held import Claim, Held, left
+from corolistener.effects.keys import AUTHKEY
 from corolistener.effects.ledger_store import Memory
 from corolistener.effects.lockfiles import LockFiles
 from corolistener.effects.probes import Needs, Probes, directories
@@ -47,6 +48,8 @@ from corolistener.ids import NodeId, VmName
 UNKNOWN_TIMERS = Timers(token=3650, consensus=4380, device=0)
 """corosync's defaults for three nodes, used until corosync reports its timers."""
 NOTES_S = 0.01
+STATUS_SHARE = 0.3
+"""The part of restart_ms for which a restarting daemon waits for the `status` hooks."""
 
 
 class Node:
@@ -80,6 +83,7 @@ class Node:
         self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
+        self._status: asyncio.Task[bool] | None = None
         self.addresses = Addresses(settings.address, self.observe)
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
         facts = settings.database.facts(), settings.facts()
@@ -124,13 +128,13 @@ class Node:
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()
+        runs, probed = await asyncio.gather(self._service_found(), self.probes.first())
         found = events.HoldingsFound(
             address=self.settings.address is not None and await self.addresses.present(self.settings.address),
             locks=await self.locks.found(),
-            service=await self._service_runs(),
+            service=runs,
             started=self.service.started(),
         )
-        probed = await self.probes.first()
         told = await self.vms.open()  # last, because it arms the watchdog
         self._claim()
         if self.locks.cleared:
@@ -181,6 +185,21 @@ class Node:
     def _put_aside(self, path: Path, why: str) -> None:
         self.log.say("ledger-damaged", path=path, why=why)
 
+    async def _service_found(self) -> bool:
+        """Return whether the service is running. During a restart, wait for the hooks only for a part of restart_ms.
+
+        Hooks have ordinary priority, so they are slow on a busy host. Without their answer, the core relies on the service lock
+        and on `Service.started`, which the previous daemon process has left.
+        """
+        self._status = asyncio.create_task(self._service_runs())
+        limit_s = self.settings.fencing.restart_ms / 1000 * STATUS_SHARE if left(self.settings.paths.run) is not None else 0
+        if not (await asyncio.wait([self._status], timeout=limit_s or None))[0]:
+            self.log.say("service-status-unknown", why=f"no answer within {limit_s:.1f} s, and the other nodes are waiting")
+            return False
+        if runs := self._status.result():
+            self.service.adopted()
+        return runs
+
     async def _service_runs(self) -> bool:
         """Return whether the service is running on this node.
 
@@ -197,8 +216,8 @@ class Node:
         """Close the effects. The cloud IP, the locks and the service are not released."""
         if self._timer is not None:
             self._timer.cancel()
-        if self._links is not None:
-            self._links.cancel()
+        for task in filter(None, (self._links, self._status)):
+            task.cancel()
         self._write_notes()
         await self.addresses.close()
         await self.service.close()

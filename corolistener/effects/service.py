@@ -122,8 +122,12 @@ class Service:
         return outcome
 
     def started(self) -> bool:
-        """Return whether this or an earlier daemon started the service in this boot, and no successful stop followed."""
+        """Return whether a daemon has started or found the service in this boot, and no successful stop followed."""
         return self._started is not None and os.path.exists(self._started)
+
+    def adopted(self) -> None:
+        """Record that the service was found running, so that the next daemon knows this even if the hook answers too late."""
+        self._record(started=True)
 
     def _record(self, started: bool) -> None:
         if self._started is not None:
