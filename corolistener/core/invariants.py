@@ -12,6 +12,7 @@ from corolistener.core.machine import Core
 from corolistener.core.mastership import mastership
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.lifecycle import MODES, Mode
+from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import (
     Action,
     FeedWatchdog,
@@ -31,7 +32,7 @@ from corolistener.core.protocol.messages import Append
 from corolistener.core.state import State
 from corolistener.core.vms import watchdog
 from corolistener.errors import InvariantViolation
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 Check = Callable[[State, list[Action], Instant], str | None]
 
@@ -86,7 +87,8 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
 
     This node must have a lease, the VM must have a committed placement on this node, and the cluster must not be in panic.
 
-    An unmanaged VM needs no placement: this node may resume such a VM if this node suspended it (`rogues.amends`).
+    An unmanaged VM needs no placement: this node may resume such a VM if this node suspended it (`rogues.amends`). The
+    target of a live migration resumes the VM even in a panic (`arrivals.may_resume`).
     """
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):
@@ -102,15 +104,28 @@ def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -
     row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
     if row is None and instance is not None:
         row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
-    if not admission.may_run_vms(s, now) or s.instances.held or s.replica.ledger.panic is not None:
-        return f"{action} while this node may not run VMs"
+    if not admission.may_run_vms(s, now) or s.instances.held or _undecided(s, row, action):
+        return f"{action} while this node may not run VMs, or not this one"
     if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
         return None
-    if row is None or row.node != s.me or row.frozen or not replication.is_committed(s, row.vm.name, replication.committed(s)):
+    if row is None or not replication.is_committed(s, row.vm.name, replication.committed(s)):
         return f"{action}, placed {row}"
-    if bool(row.to) != isinstance(action, MigrateVm):
-        return f"{action} does not match the VM's move state: {row}"
-    return None
+    return None if _acts_on(row, action) == s.me else f"{action} does not match the VM's placement or move: {row}"
+
+
+def _undecided(s: State, row: Placed | None, action: StartVm | ResumeVm | MigrateVm) -> bool:
+    """Return True if a panic or a frozen row forbids the action."""
+    arrived = isinstance(action, ResumeVm) and row is not None and row.to == s.me
+    return not arrived and (s.replica.ledger.panic is not None or (row is not None and bool(row.frozen)))
+
+
+def _acts_on(row: Placed, action: StartVm | ResumeVm | MigrateVm) -> NodeId | None:
+    """Return the node that may take this action. During a live move, the source migrates and the target resumes."""
+    if isinstance(action, MigrateVm):
+        return row.node if row.to else None
+    if row.to:
+        return row.to if row.live and isinstance(action, ResumeVm) else None
+    return row.node
 
 
 def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | None:

@@ -57,7 +57,7 @@ from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.state import State
-from corolistener.core.vms import departure, reconciler, watchdog
+from corolistener.core.vms import abandonment, departure, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
@@ -229,7 +229,7 @@ class Core(Questions):
         (core/broken; safety.md, rule 10).
         """
         s = self.state
-        least, disarmed = reconciler.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming
+        least, disarmed = abandonment.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming
         s.mode = Mode.BROKEN
         s.role.surrender()
         s.lease.surrender()
@@ -253,7 +253,7 @@ class Core(Questions):
             watchdog_ms=0 if disarmed else s.watchdog.timeout_ms,
             heartbeat_ms=timing.heartbeat_ms,
             retry_ms=timing.retry_first_ms,
-            worthless_ms=s.lease.duration_ms + least if least is not None and s.lease.ever_held else None,
+            worthless_ms=s.lease.duration_ms + least if least is not None and abandonment.exclusive(s) else None,
             placed={name: row.vm.uuid for name, row in s.replica.ledger.placements.items()},
             held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
             feeding=s.watchdog.feeding,

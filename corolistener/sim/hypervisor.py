@@ -46,14 +46,14 @@ class Hypervisor(EventSource):
         """The I/O errors that followed a resume: (time, VM)."""
 
     def disconnect(self) -> None:
-        """Disconnect the daemon. Running jobs can still finish; queued and hanging jobs are dropped."""
+        """Disconnect the daemon. The first job of each VM can still finish, even if it hangs now. The others are dropped."""
         self.listener = None
         self.life += 1
         self.life_at = self.heap.now
         for name, jobs in self.jobs.items():
             for job in jobs:
                 job.orphan = True
-            kept = [job for job in jobs if job.begun and kind_of(job.action) not in self.faults]
+            kept = list(jobs)[:1]
             self._give_up(job for job in jobs if job not in kept)
             self.jobs[name] = deque(kept)
 
@@ -222,7 +222,7 @@ class Hypervisor(EventSource):
         if self.instances.get(name) is instance and instance.running and not self.frozen:
             self.end_by_hand(name)
 
-    # Migration: copy the memory, pause the source instance, run the target instance, remove the source instance
+    # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
 
     def _arrive(self, action: MigrateVm) -> bool:
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
@@ -244,7 +244,8 @@ class Hypervisor(EventSource):
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
         self._halt(instance)
         arrived.arriving = False
-        other._run(arrived, rogue=False)
+        if not action.paused:
+            other._run(arrived, rogue=False)
         other.changed(name)
         if "vm-migrate-both" in self.faults:
             self._run(instance, rogue=True)

@@ -18,7 +18,7 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     later.Extra: "kind key text",
-    reports.Inventory: "instances|copies ended troubles complete at dormant undefined blocked saved",
+    reports.Inventory: "instances|copies ended troubles complete at dormant undefined blocked saved migrated",
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
     reports.Trouble: "name why given_up elsewhere",
     rows.Placed: "vm node generation to on frozen live tried asked later",

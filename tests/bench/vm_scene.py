@@ -172,6 +172,19 @@ class VmWorld(Vms):
             raise AssertionError(f"the VMs run elsewhere, but some events were not observed: {told}")
         return Rescue(began, *(int(each or 0) for each in told.values()), running, spread)
 
+    def migrated(self, name: str, to: Node) -> int:
+        """Migrate a VM. Returns how long it stayed suspended on its target after its memory had arrived, in ns."""
+        file = self.cluster.directory / f"{to.name}-{name}-{next(self._serial)}"
+        watching = libvirt_news.start(to, file)
+        try:
+            wait_for(lambda: stamps.facts(file), "the listener for libvirt's events is ready")
+            self.cluster.node(1).cli("vm", "migrate", name, "--to", to.name)
+            resumed = wait_for(lambda: stamps.first(stamps.facts(file), _libvirt("resumed", [name])), "it is resumed")
+        finally:
+            watching.kill()
+            watching.wait()
+        return resumed - max(fact["wall"] for fact in filter(_libvirt("suspended", [name]), stamps.facts(file)))
+
     def back(self) -> None:
         """Power n3 on, and wait until it may get VMs and the cluster is settled."""
         n1, _, n3 = self.cluster.nodes

@@ -42,6 +42,7 @@ CUT_NOTE = (
     " last stop. For comparison, ten threads suspend ten unmanaged VMs on that node in parallel, timed from the first call to"
     " the last stop."
 )
+MIGRATION_NOTE = "Live migration: between libvirt's events `suspended` and `resumed`, received by a process on the target."
 IDLE_NOTE = "The 100 VMs use libvirt's test hypervisor. It runs inside the daemon's process, so the figures include it."
 TEST_NODE = "<node><cpu><mhz>2000</mhz><model>x</model><active>{cpus}</active><nodes>1</nodes><sockets>1</sockets>"
 TEST_NODE += "<cores>{cpus}</cores><threads>1</threads></cpu><memory>67108864</memory>{domains}</node>"
@@ -70,6 +71,7 @@ def figures(rounds: int | None, quick: bool, progress: Progress) -> Iterator[Fig
             if timers is ORDINARY:
                 lost, many = (QUICK_LOST if quick else LOST), rounds or (1 if quick else MANY_ROUNDS)
                 yield from many_lost(vm_world, lost, many, progress)
+                yield from migrated(vm_world, 2 * few, progress)
                 yield from cut(vm_world, few, progress)
     yield from idle(QUICK_IDLE_S if quick else IDLE_S, quick, progress)
     progress(f"vms: {time.monotonic() - begun:.0f} s in total")
@@ -114,6 +116,15 @@ def many_lost(vm_world: VmWorld, lost: int, rounds: int, progress: Progress) -> 
     yield Figure(f"{lost} VMs, libvirt's own time for the same starts", "ms", tuple(each / MS for each in own), note=MANY_NOTE)
     ratios = tuple(ours / its for ours, its in zip(times, own, strict=True))
     yield Figure(f"{lost} VMs lost: corolistener : libvirt alone", "×", ratios, median=1.15, note=MANY_NOTE)
+
+
+def migrated(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure the pause that a live migration gets because only the target's daemon resumes the VM."""
+    nodes = vm_world.cluster.nodes[:2]
+    (name,) = vm_world.populate(nodes[0], 1)
+    pauses = tuple(vm_world.migrated(name, nodes[number % 2]) / MS for number in range(1, rounds + 1))
+    progress(f"vms: {rounds} migrations")
+    yield Figure("live migration: the VM has arrived → it is resumed", "ms", pauses, median=50, note=MIGRATION_NOTE)
 
 
 def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:

@@ -101,7 +101,7 @@ def test_what_hangs_is_done_when_it_works_again_and_what_waits_behind_it() -> No
     assert len(s.executions.past) == 1
 
 
-def test_what_a_dead_daemon_had_begun_is_still_done_and_what_hung_never() -> None:
+def test_what_a_dead_daemon_had_begun_is_still_done_even_if_it_hung() -> None:
     s = Scene()
     s.hypervisor.ask(START, s.answers.append)
     s.hypervisor.disconnect()
@@ -113,7 +113,7 @@ def test_what_a_dead_daemon_had_begun_is_still_done_and_what_hung_never() -> Non
     s.faults.clear()
     s.hypervisor.go_on()
     s.heap.run(20_000)
-    assert not s.hypervisor.instances[A].running
+    assert s.hypervisor.instances[A].running
 
 
 def test_a_daemon_is_told_everything_once_and_then_what_changes() -> None:

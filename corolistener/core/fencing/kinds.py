@@ -78,12 +78,13 @@ KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), ByS
 """All kinds of proof. If the deadlines of several kinds have passed, the ledger records the kind that is listed first."""
 
 
-def accepted(vms: VmConfig, weak: str, incoming: bool = False) -> tuple[ProofKind, ...]:
+def accepted(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = False) -> tuple[ProofKind, ...]:
     """Return the configured kinds of proof that are valid for a node.
 
     - `weak`: why the node's clock can stop, or ''.
     - `incoming`: True if a VM is moving to the node.
+    - `unstored`: True if the node's daemon may not know that one of its VMs is managed (core/ledger/adopted).
     """
-    stops = bool(weak) and not vms.weak_watchdogs
+    stops = unstored or (bool(weak) and not vms.weak_watchdogs)
     listed = (KINDS[kind] for kind in vms.proofs)
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))

@@ -2,7 +2,7 @@
 
 from corolistener.core.fencing import evidence, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import adopted, member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, ViewFormed
 from corolistener.core.model.config import ProofKind
@@ -70,7 +70,8 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     valid."""
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
-    return kinds.accepted(s.config.vms, s.replica.ledger.known[node].weak, member_reports.incoming(s, node))
+    weak = s.replica.ledger.known[node].weak
+    return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), adopted.unstored(s, node))
 
 
 def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:

@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 2
+PROTOCOL = 3
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/speech)."""
@@ -18,3 +18,5 @@ UNABLE_SINCE = 2
 """The first level whose election considers unable members and restarting replicas (core/mastership/election)."""
 FORGET_SINCE = ADD_NODES_SINCE = 2
 """The first level that knows `ForgetRequest` and `AddNodes`."""
+PAUSED_SINCE = 3
+"""The first level at which the target of a live migration resumes the VM (core/vms/arrivals)."""

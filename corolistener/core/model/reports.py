@@ -98,6 +98,7 @@ class Inventory:
     - `undefined`: VMs that belong on the node, but whose definition a user has removed.
     - `blocked`: VMs whose name is taken on the node by another VM (defined or running), each with the other VM's UUID.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.
+    - `migrated`: VMs whose current move has ended here with a successful live migration.
     """
 
     instances: tuple[Report, ...] = ()
@@ -109,6 +110,7 @@ class Inventory:
     undefined: tuple[VmName, ...] = ()
     blocked: tuple[tuple[VmName, str], ...] = ()
     saved: tuple[VmName, ...] = ()
+    migrated: tuple[VmName, ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -7,8 +7,7 @@ The engine guarantees the following to every effect:
 - Every action with a `ticket` ends in exactly one Finished.
 - A crash may interrupt an action list at any point. So each action is idempotent.
 - Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety.md, rule 9).
-- The permit `until` (ring, not_after) is checked again immediately before the call. A superseded action is dropped and ends as
-  Outcome(SUPERSEDED)."""
+- The permit `until` (ring, not_after) is checked again just before the call. A superseded action ends as SUPERSEDED."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -256,7 +255,7 @@ class MarkVm:
 
 @dataclass(frozen=True, slots=True)
 class MigrateVm:
-    """Live-migrate a running instance to the hypervisor at `address`. Both nodes then report the result. Lane `vm:NAME`."""
+    """Live-migrate a running instance to the hypervisor at `address`. It stays suspended there if `paused`. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
@@ -265,6 +264,7 @@ class MigrateVm:
     until: Until
     reason: Reason
     uuid: str = ""
+    paused: bool = False
 
 
 @dataclass(frozen=True, slots=True)

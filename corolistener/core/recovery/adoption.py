@@ -8,7 +8,7 @@ and neither VM is touched. See safety.md, rules 1, 9 and 12.
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import adopted, member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
@@ -133,7 +133,7 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
         nodes.append(node)
         twice = "runs on nodes " + ", ".join(str(each) for each in nodes) if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
-        draft.place(replace(row, frozen=twice) if row is not None else Placed(report.vm, node, 1))
+        draft.place(replace(row, frozen=twice) if row is not None else adopted.marked(s, Placed(report.vm, node, 1)))
 
 
 def _name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
@@ -171,6 +171,7 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed
         return replace(row, on=True, frozen=f"was started by hand on node {node}")
     if node not in row.holders:
         return row
+    row = adopted.labelled(row) if report.generation else row
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.

@@ -57,7 +57,8 @@ class Instance:
     - `ended`: True if the user shut the VM down, and the ledger does not record that yet.
     - `started`: the generation that the current operation assigns to the instance.
     - `definition`: the VM's last definition that every member has received.
-    - `arriving`: True if the instance seems to be paused for an incoming migration, after which it runs by itself.
+    - `arriving`: True if the instance seems to be paused for an incoming migration, after which it may run by itself.
+    - `unsure`: True if an earlier process or connection may have left a call to resume the instance in the hypervisor.
 
     Terminations and failures:
     - `ended_at`: when the instance disappeared, while the cause is unknown. `ended_running` is True if it was running then.
@@ -83,6 +84,8 @@ class Instance:
     - `former`: if the instance stops before this time, the stop is attributed to the previous daemon process.
     - `stopping`: True if an operator wants the VM to stay down.
     - `tried`: the generation and the destination of the last attempted move.
+    - `migrated`: True if the migration of that move has succeeded.
+    - `expected`: True if this node has watched the instance arrive for the current move, without losing its lease.
     - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
@@ -108,6 +111,7 @@ class Instance:
     retry_at: Instant = Instant(0)
     definition: str = ""
     arriving: bool = False
+    unsure: bool = False
     why: str = ""
     crashes: int = 0
     crashed_at: Instant = Instant(0)
@@ -116,6 +120,8 @@ class Instance:
     former: Instant = Instant(0)
     stopping: bool = False
     tried: tuple[int, NodeId] | None = None
+    migrated: bool = False
+    expected: bool = False
     stuck: str = ""
     unmoved: str = ""
     immovable: str = ""
@@ -146,7 +152,7 @@ class Instance:
         """Return the fields that a report of the hypervisor may change."""
         ends, pauses = (self.ended, self.ended_at), (self.pause, self.labelled, self.pauses)
         seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable)
-        return (*seen, self.doubt, self.arriving, self.definition, ends, pauses)
+        return (*seen, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
 
     @property
     def risky(self) -> bool:
@@ -176,7 +182,7 @@ class Instance:
         """Return True if the instance is foreign or certainly not running, and no operation in flight can make it run."""
         if self.foreign:
             return not self.risky
-        return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.busy)
+        return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.unsure or self.busy)
 
     @property
     def busy(self) -> bool:
@@ -198,16 +204,8 @@ class Instance:
     @property
     def idle(self) -> bool:
         """Return True if this record can be deleted: it tracks no instance, operation, stop or failure."""
-        return (
-            self.state is None
-            and not self.doubt
-            and self.ticket is None
-            and not self.ended
-            and self.ended_at is None
-            and not self.failures
-            and not self.crashes
-            and not self.exhausted
-        )
+        tracked = self.doubt or self.ended or self.failures or self.crashes or self.exhausted or self.migrated
+        return self.state is None and self.ticket is None and self.ended_at is None and not tracked
 
     def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
         self.doubt = self.doubt or self.risky
@@ -248,11 +246,13 @@ class Instance:
                 self.retry_at = Instant(now + timing.pause_ms(1 if self.operation is Operation.SUSPEND else self.failures))
 
     def _done(self) -> None:
+        self.unsure = self.unsure and self.operation is Operation.MARK
+        self.migrated = self.operation is Operation.MIGRATE
         match self.operation:
             case Operation.START:
                 self.state, self.generation, self.pause = VmState.SUSPENDED, self.started, Pause.CALL
             case Operation.RESUME:
-                self.state, self.pause, self.unseen = VmState.RUNNING, Pause.OTHER, True
+                self.state, self.pause, self.unseen, self.arriving = VmState.RUNNING, Pause.OTHER, True, False
             case Operation.SUSPEND if self.state is not None:
                 was_paused = self.state is VmState.SUSPENDED and not self.busy
                 self.state, self.arriving, self.pause = VmState.SUSPENDED, False, self.pause if was_paused else Pause.CALL
@@ -260,7 +260,7 @@ class Instance:
                 self.ended_at = None
                 self.gone()
             case Operation.MARK:
-                self.generation, self.labelled = self.started, self.pause is Pause.USER
+                self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
             case Operation.SUSPEND | Operation.SHUT_DOWN | None:
                 pass
 
@@ -269,7 +269,7 @@ class Instance:
         self.ended = self.ended or self.stopping
         self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
-        self.unseen = self.unheard = False
+        self.unseen = self.unheard = self.unsure = self.expected = False
         self.fresh = 0
         self.pauses = 0  # the pause count applied only to the old instance
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""

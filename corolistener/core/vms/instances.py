@@ -111,7 +111,7 @@ class Instances:
 
         An instance in the first list may be shutting down because the former daemon process requested that.
         """
-        first, self.known, self.met = not self.met, True, True
+        first, connected, self.known, self.met = not self.met, not self.known, True, True
         if first:
             self.young_until = Instant(now + pauses.YOUNG_MS)
         for instance in self.vms.values():
@@ -122,8 +122,12 @@ class Instances:
             instance.vanished(instance.foreign or instance.ends_by_us(now), now)
         for each in seen:
             self.seen(each, replicated, coming, steady, now, timing)
+            instance = self.vms[each.vm.name]
             if first and each.ending:
-                self.vms[each.vm.name].former = Instant(now + SHUT_DOWN_MS)
+                instance.former = Instant(now + SHUT_DOWN_MS)
+            if connected:  # a daemon resumes only instances with a label
+                instance.unsure = each.state is VmState.SUSPENDED and (bool(each.generation) or each.pause is Pause.NODE)
+                instance.expected = False
 
     def seen(
         self,
@@ -154,6 +158,8 @@ class Instances:
         pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
         fresh = was is None or instance.arriving
         instance.arriving = fresh and observed.vm.name in coming and observed.state is VmState.SUSPENDED
+        instance.expected = instance.arriving and steady and (was is None or instance.expected)
+        instance.migrated = instance.migrated and bool(observed.generation)  # else a user has started the VM here again
         if (observed.vm.name, observed.vm.definition) in replicated:
             instance.definition = observed.vm.definition
         instance.ended_at, instance.assumed = None, False

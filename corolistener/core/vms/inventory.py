@@ -36,7 +36,12 @@ def inventory(
         undefined=tuple(sorted(name for name in instances.undefined if name in rows and rows[name].node == me)),
         blocked=tuple(sorted([*blocked, *namesakes])),
         saved=tuple(sorted(name for name in instances.saved if name in rows and saved(instances, rows[name], me))),
+        migrated=_migrated(instances, ledger),
     )
+
+
+def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
+    return tuple(sorted(name for name in ledger.moving if name in instances.vms and instances.vms[name].migrated))
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:

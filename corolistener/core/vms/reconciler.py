@@ -7,7 +7,6 @@ safety.md, "The argument", points 1 to 6."""
 
 from dataclasses import dataclass, replace
 
-from corolistener.core.fencing import evidence
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
@@ -30,7 +29,8 @@ from corolistener.core.protocol.events import DefinitionSeen, HypervisorLost, In
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import image_locks, inventory, pauses, rogues, start_order, targets, troubles, unlisted
+from corolistener.core.vms import arrivals, image_locks, inventory, pauses, rogues, start_order, targets, troubles, unlisted
+from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
@@ -121,6 +121,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         abandoned(s, now),
         s.instances.taken_in,
         unlisted.over(s, now),
+        arrivals.behind(s, now),
     )
     stored = replication.is_stored(s, instances.upto)
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
@@ -180,9 +181,8 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
 def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
     troubles.noted(s, instance, now)
     row = s.replica.ledger.row_of(instance.vm)
-    target = troubles.postponed(s, instance, row, _by_placement(s, name, instance, row, given), now)
-    in_panic = s.replica.ledger.panic is not None and target is not Target.SUSPEND and not given.worthless
-    if in_panic or unlisted.is_exempt(s, name, now):
+    target = troubles.postponed(s, instance, row, _by_placement(s, name, instance, row, given, now), now)
+    if _in_panic(s, row, target, given) or unlisted.is_exempt(s, name, now):
         return
     target = _by_departure(s, name, instance, row, given, target)
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
@@ -193,7 +193,13 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
         _carry_out(s, name, instance, operation, row, now)
 
 
-def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions) -> Target:
+def _in_panic(s: VmsScope, row: Placed | None, target: Target, given: Conditions) -> bool:
+    """Return True if a panic forbids this target. It does not stop what safety needs, nor the end of a live migration."""
+    arrived = target is Target.RUN and row is not None and row.to == s.me
+    return s.replica.ledger.panic is not None and not (target is Target.SUSPEND or given.worthless or arrived)
+
+
+def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant) -> Target:
     """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
     held, other = s.instances.held, _other(s, row)
     sure = (
@@ -205,7 +211,9 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
         if not held and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
         troubles.troubled(s, instance, row)
-    return targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
+        arrivals.follow(s, instance, row, now)
+    target = targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
+    return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
 
 
 def _by_departure(
@@ -216,37 +224,6 @@ def _by_departure(
     if instance.quiet and ((given.worthless and not kept) or image_locks.locks(s, name, instance)):
         return Target.DESTROY
     return Target.END if given.ending and not kept and target not in (Target.SUSPEND, Target.DESTROY) else target
-
-
-def abandoned(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has been without a lease for long enough that other nodes may start its VMs.
-
-    The suspended instances then count as outdated. They also hold image locks that the other nodes need (decisions/0010).
-    """
-    over = _abandoned_at(s)
-    return over is not None and now >= over
-
-
-def _abandoned_at(s: VmsScope) -> Instant | None:
-    """Return when `abandoned` becomes True, or None if it never does.
-
-    The other members start this node's VMs at least one lease period after that time. The reason is that their timeout starts
-    at the membership change, which cannot precede this node's last confirmed heartbeat.
-    """
-    if s.instances.since is None or not s.lease.ever_held or not s.quorum.exclusive:
-        return None
-    least = least_ms(s)
-    return Instant(s.instances.since + least) if least is not None else None
-
-
-def least_ms(s: VmsScope) -> int | None:
-    """Return the shortest timeout (ms), counted from lease expiry, after which other nodes may assume that no VM runs here.
-
-    Return None if other nodes may never assume that from a timeout alone.
-    """
-    since = replace(admission.announced(s), lease_ms=0)
-    waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.vms.proofs]
-    return min((each for each in waits if each is not None), default=None)
 
 
 def _due(instances: Instances) -> list[Instant]:
@@ -295,7 +272,7 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
             entry = s.entry(row.to)
             instance.tried, instance.stuck = (generation, row.to), ""
             address = entry.address if entry is not None else ""
-            s.out.do(MigrateVm(ticket, name, row.to, address, until, Reason.ORDERED, instance.vm.uuid))
+            s.out.do(MigrateVm(ticket, name, row.to, address, until, Reason.ORDERED, instance.vm.uuid, arrivals.paused(s, row)))
 
 
 def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
@@ -388,8 +365,8 @@ def nobody_takes(s: VmsScope) -> bool:
 
 def deadline(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
-    at = _due(s.instances)
-    if s.instances.any and (over := _abandoned_at(s)) is not None:
+    at = _due(s.instances) + arrivals.deadline(s)
+    if s.instances.any and (over := abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:
         over = Instant(s.departure.emptying + EMPTYING_MS)

@@ -69,7 +69,7 @@ def _awaits_label(instance: Instance, placed: Placed) -> bool:
 
 
 def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
-    """Return the desired state of an instance while its VM moves to another node. Neither node starts or resumes the VM.
+    """Return the desired state of an instance while its VM moves to another node. core/vms/arrivals resumes it there.
 
     The source destroys its suspended instance if the destination runs the VM. The destination destroys its suspended instance
     if the source reports a failed migration. If both instances are suspended, both end up destroyed, because it is unknown
@@ -81,5 +81,6 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
         if instance.state is VmState.SUSPENDED and other is not None and other.state is VmState.RUNNING:
             return Target.DESTROY
         return Target.MOVE if instance.tried != (placed.generation, placed.to) else Target.KEEP
-    abandoned = instance.state is VmState.SUSPENDED and other is not None and bool(other.stuck)
+    resuming = instance.ticket is not None and instance.operation is Operation.RESUME
+    abandoned = instance.state is VmState.SUSPENDED and not resuming and other is not None and bool(other.stuck)
     return Target.DESTROY if abandoned else Target.KEEP

@@ -4,7 +4,7 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import inventory, pauses
-from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Target
+from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Operation, Target
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
@@ -46,7 +46,8 @@ def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Update the failure state: stop retrying a VM that fails too often, retry after a new placement, clear finished moves."""
-    if (instance.exhausted and instance.exhausted != row.generation) or (instance.failing and row.node != s.me):
+    left = instance.failing and not _tried_here(s, instance, row)
+    if left or (instance.exhausted and instance.exhausted != row.generation):
         instance.asked_again()
         s.instances.turn += 1
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
@@ -58,6 +59,11 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
         _notice_save(s, instance, row)
         _follow_move(s, instance, row)
         _give_up(s, instance, row)
+
+
+def _tried_here(s: VmsScope, instance: Instance, row: Placed) -> bool:
+    """Return True if this node tries to run the VM: the VM is placed here, or has arrived here."""
+    return row.node == s.me or (row.to == s.me and instance.operation is Operation.RESUME and instance.state is not None)
 
 
 def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:

@@ -215,7 +215,7 @@ def mark(call: Call, action: MarkVm) -> Outcome:
 
 
 def resume(call: Call, action: ResumeVm) -> Outcome:
-    """Resume the VM. Fails during an incoming migration, because the VM resumes by itself when the migration completes."""
+    """Resume the VM. Fails during an incoming migration, because a part of its memory is still missing."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("ResumeVm", "the VM has no instance on this node")
@@ -250,7 +250,10 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
         for _ in range(SETTLES):
             state, reason = domain.state()
             if _stays_still(state, reason, starting):
-                return DONE
+                if starting or state != libvirt.VIR_DOMAIN_PAUSED or not _occupied(domain):
+                    return DONE
+                time.sleep(SETTLE_S)
+                continue
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
                 if _incoming(domain, reason):
                     # An incoming instance starts to run when its migration completes. The only way to prevent this is to
@@ -279,6 +282,16 @@ def _stays_still(state: int, reason: int, starting: bool) -> bool:
     if state == libvirt.VIR_DOMAIN_PAUSED:
         return reason not in GOING or (starting and _starts(reason))
     return state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED)
+
+
+def _occupied(domain: Domain) -> bool:
+    """Whether libvirtd is working on a call for this VM. It may be a resume that a former daemon process has left there."""
+    try:
+        return bool(domain.controlInfo()[0] in (libvirt.VIR_DOMAIN_CONTROL_JOB, libvirt.VIR_DOMAIN_CONTROL_OCCUPIED))
+    except libvirt.libvirtError as error:
+        if code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_OPERATION_INVALID):
+            return False
+        raise
 
 
 def _unlabel(domain: Domain, by: str) -> None:
@@ -369,7 +382,7 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
 
 
 def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
-    """Migrate the VM live. Returns when the VM runs on the other node. The definition moves with the VM."""
+    """Migrate the VM live. Returns when the VM is on the other node. The definition moves with the VM."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not active(domain):
             raise EffectError("MigrateVm", "the VM has no instance on this node")
@@ -378,6 +391,7 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
         call.step("MigrateVm")  # check for cancellation again, because `_mark` can block on libvirt's lock
         flags = MIGRATE | (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
+        flags |= libvirt.VIR_MIGRATE_PAUSED if action.paused else 0
         if not domain.isPersistent():
             flags &= ~libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
         there = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))

@@ -427,3 +427,24 @@ def test_a_vm_that_arrives_is_not_suspended_but_refused(pair: tuple[Qemu, Qemu])
             await executes(one, vm)
 
     asyncio.run(story())
+
+
+def test_a_vm_is_not_suspended_while_the_resume_of_a_dead_process_hangs(pair: tuple[Qemu, Qemu]) -> None:
+    async def story() -> None:
+        one, _ = pair
+        async with opened(one):
+            vm = await running(one, "late")
+            assert (await one.suspend(vm)).result is Result.DONE
+            qemu, domain = one.libvirtd.processes()[vm.name], one.domain(vm)
+            os.kill(qemu, signal.SIGSTOP)
+            try:
+                with one.libvirtd.node.popen(["virsh", "resume", vm.name]) as former:
+                    await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED)
+                    former.kill()
+                assert (await one.suspend(vm)).result is Result.FAILED
+            finally:
+                os.kill(qemu, signal.SIGCONT)
+            await eventually(lambda: domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING, "the resume has outlived its process")
+            assert (await one.suspend(vm)).result is Result.DONE
+
+    asyncio.run(story())

@@ -1,0 +1,58 @@
+"""A live migration leaves the VM suspended on its target. Only the target's daemon resumes it (safety.md, "Moves").
+
+The hypervisors transfer a VM without the daemons. It can arrive late, on a node that has no daemon or counts as switched off.
+"""
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.model.levels import PAUSED_SINCE
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.vms.instance import Instance
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+CAUGHT_UP_MS = 50
+
+
+def paused(s: VmsScope, row: Placed) -> bool:
+    """Return whether to migrate the VM paused. A target with an older version would never resume it."""
+    peer = s.group.peers.get(row.to)
+    return peer is None or peer.protocol >= PAUSED_SINCE
+
+
+def behind(s: VmsScope, now: Instant) -> bool:
+    """Return True if a VM is moving here, and reports of the source may be unread, because the daemon or the ring stalled."""
+    confirmed_at = (s.lease.ends or 0) - s.lease.duration_ms
+    return now > confirmed_at + 2 * s.config.timing.heartbeat_ms and member_reports.incoming(s, s.me)
+
+
+def deadline(s: VmsScope) -> list[Instant]:
+    """Return when to look whether this node has caught up. A confirmed heartbeat causes no pass."""
+    now = s.pace.last_step
+    return [Instant(now + CAUGHT_UP_MS)] if s.lease.valid(now) and behind(s, now) else []
+
+
+def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
+    """Forget what was known about a move that is over, or that this node has not watched all the time."""
+    instance.expected = instance.expected and row.to == s.me and not s.instances.held and not behind(s, now)
+    if instance.migrated and instance.tried != (row.generation, row.to):
+        instance.migrated = False
+        s.instances.turn += 1
+
+
+def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> bool:
+    """Return True if all memory of a VM has arrived on this node, and the VM has not run on the source since then.
+
+    The source's hypervisor resumes its own instance if it misses the end of the migration. So an instance that has waited here
+    unwatched may be outdated, and is resumed only after the source has reported success. That report is too slow for the usual
+    case, because it follows the end of the source's process. A panic or a frozen row does not stop the resume,
+    which only ends a pause that the cluster has caused.
+    """
+    if row is None or row.to != s.me or not row.live or row.node not in s.group.present or behind(s, now):
+        return False
+    if (instance.state, instance.pause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
+        return False
+    name = row.vm.name
+    if (source := member_reports.report_of(s, name, row.node)) is not None and (source.stuck or not source.generation):
+        return False
+    return instance.expected or (member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated)
