@@ -53,7 +53,7 @@ def one_ledger(made: Vms) -> None:
 
 
 def listed(node: Node) -> dict[str, int]:
-    return {each["name"]: each["node"] for each in json.loads(node.cli("vm", "list", "--json").stdout)}
+    return {each["name"]: each["node"] for each in json.loads(node.cli("vm", "list", "--json").stdout)["vms"]}
 
 
 @pytest.mark.parametrize("lost", [pytest.param(3, id="old-master"), pytest.param(1, id="new-master", marks=pytest.mark.long)])
