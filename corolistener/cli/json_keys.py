@@ -193,6 +193,7 @@ VM: Keys = {
         "string", "Why the VM's definition cannot be stored (no other node can then start the VM), or an empty string."
     ),
     "bound": Key("string", "The requirement that prevents all other nodes from starting the VM, or an empty string."),
+    "advice": Key("string", "Which data keeps the VM from starting, and what an operator can type, or an empty string."),
     "lacks": Key("array of object", "Other nodes that could not start the VM, because of an unmet requirement."),
     "lacks[].node": Key("number", "Id of the node."),
     "lacks[].need": Key("string", "What the node lacks, for example: bridge vmbr1."),

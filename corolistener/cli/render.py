@@ -82,6 +82,7 @@ OWED = {
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
     "given-up": "its node cannot keep it running",
+    "disks": "its definition has other disks than it last ran with",
     "unkept": "running, but no other node could start it: its definition cannot be stored",
     "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
     "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",

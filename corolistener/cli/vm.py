@@ -27,6 +27,7 @@ def arguments(parser: Parser) -> None:
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     start = _named(verbs, "start", "start a VM and keep it running")
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
+    start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
     waiting.arguments(start)
     stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
     stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
@@ -129,7 +130,7 @@ def _hint(args: argparse.Namespace) -> str:
 def _start(args: argparse.Namespace) -> int:
     before, names = _found(args)
     node = {"node": ask.node_id(args.config, args.on)} if args.on is not None else {}
-    where = _order(args, "vm-start", **node)
+    where = _order(args, "vm-start", **node, **({"force": True} if args.force else {}))
     print(f"{args.name} will start on {vm_words.called(names, where)}", flush=True)
     return waiting.wait(args, vm_waits.Starting(before, names), _hint(args))
 

@@ -46,7 +46,7 @@ class Vm:
         `before`.
         """
         anew = vm["generation"] > self.before["generation"]
-        self.given_up = self.given_up + 1 if vm["why"] == "given-up" and anew else 0
+        self.given_up = self.given_up + 1 if vm["why"] in ("given-up", "disks") and anew else 0
         if vm["frozen"] or self.given_up >= SURE:
             return Seen(vm_words.standing(vm, self.names), 1)
         return None

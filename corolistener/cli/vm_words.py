@@ -74,6 +74,8 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
         yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
         yield "owed: " + owed(vm)
+    if advice := vm.get("advice"):  # an older daemon does not send this key
+        yield advice
     if vm["to"] is not None:
         to = called(names, vm["to"])
         yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"

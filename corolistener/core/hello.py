@@ -13,7 +13,7 @@ from corolistener.ids import Instant, NodeId
 
 def say(s: State, fact: HelloDue, now: Instant) -> None:
     """Send a Hello. It contains the VM inventory and the corosync.conf version, so mark both as already reported."""
-    told = inventory.inventory(s.instances, s.replica.ledger, s.me, s.definitions.refused, unlisted.named(s))
+    told = inventory.inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s))
     s.instances.tell(told)
     s.local_file.announced()
     s.out.do(Multicast(_hello(s, told)))

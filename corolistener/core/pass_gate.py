@@ -5,6 +5,7 @@ from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Action, FeedWatchdog, Multicast, Record
 from corolistener.core.protocol.events import (
     Defined,
+    DefinitionSeen,
     DefinitionsListed,
     Delivered,
     Event,
@@ -49,7 +50,7 @@ def electing(event: Event) -> bool:
     """Return whether the event may change an input of the election: ring, group, quorum, members' reports, settings."""
     if isinstance(event, Delivered):
         return not isinstance(event.message, UNELECTING)
-    of_vms = Listed | InstanceChanged | Defined | DefinitionsListed
+    of_vms = Listed | InstanceChanged | Defined | DefinitionSeen | DefinitionsListed
     return not isinstance(event, TimePassed | Speaking | Finished | of_vms | WatchdogArmed | Linked | LinksSurveyed)
 
 

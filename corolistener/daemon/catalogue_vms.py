@@ -15,6 +15,12 @@ VMS: dict[str, Entry] = {
         "Keep these files on `[vms] shared_storage`. `<nvram>` in the VM definition sets the path of the firmware variables.",
         fields=("vm", "why"),
     ),
+    "vm-console-moved": Entry(
+        WARNING,
+        "The fixed port of a VM's console is in use on this node. The VM has started with another port.",
+        "`virsh domdisplay NAME` shows the port. The definition is unchanged.",
+        fields=("vm", "why"),
+    ),
     "vm-crashed": Entry(
         WARNING,
         "A VM has stopped unexpectedly.",
@@ -25,6 +31,12 @@ VMS: dict[str, Entry] = {
         WARNING,
         "The definition of a VM cannot be sent to the other nodes, so no other node can start the VM.",
         "Shorten the definition, or free space on the disk named in the log entry.",
+        fields=("vm", "why"),
+    ),
+    "vm-definition-replaced": Entry(
+        WARNING,
+        "A VM last ran on another node, and this node had a different definition of it. The cluster's definition replaces it.",
+        "Edit a VM only on its own node. The replaced text is in definitions/vm-NAME in the state directory.",
         fields=("vm", "why"),
     ),
     "vm-definition-restored": Entry(

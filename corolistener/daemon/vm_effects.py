@@ -198,9 +198,9 @@ class VmEffects:
             self.guarded.tell(version, rows)
             if version != self._told:
                 self._told = version
-                texts = {row.vm.later: row.vm for row in rows.values()}
-                self.hypervisor.need(frozenset[str]().union(*(needs_of(vm) | live_needs(vm) for vm in texts.values())))
-                self.hypervisor.manage({row.vm.uuid: name for name, row in rows.items()})
+                needs = {each(row.vm) for row in rows.values() for each in (needs_of, live_needs)}
+                self.hypervisor.need(frozenset[str]().union(*needs))
+                self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
 
 
 def _names(cluster: Cluster) -> dict[NodeId, str]:

@@ -18,7 +18,9 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     later.Extra: "kind key text",
-    reports.Inventory: "instances|copies ended troubles complete at dormant undefined blocked saved migrated",
+    reports.Inventory: (
+        "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"
+    ),
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
     reports.Trouble: "name why given_up elsewhere",
     rows.Placed: "vm node generation to on frozen live tried asked later",
@@ -32,7 +34,7 @@ NAMES: dict[type, str] = {
     view.Epoch: "seq step",
     view.Arrival: "seq wall_s",
     vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
-    vm.Capacity: "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks",
+    vm.Capacity: "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib",
     messages.Hello: (
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
@@ -62,7 +64,7 @@ NAMES: dict[type, str] = {
     messages.OpenLedger: "ring by",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced",
-    requests.StartRequest: "name node",
+    requests.StartRequest: "name node force",
     requests.StopRequest: "name force",
     requests.MoveRequest: "name to live",
     requests.PolicyRequest: "name policy|wishes",

@@ -6,7 +6,7 @@ which needs it cannot meet (`Capacity.lacks`). An older daemon sends no such rep
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from functools import lru_cache
 
@@ -23,6 +23,9 @@ OWN = "its"
 """The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
 copies this data to the destination.
 """
+LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
+"""How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
+node starts the VM (safety.md, rule 15)."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.
@@ -33,8 +36,9 @@ LACKS_MOST = 256
 
 def stored(needs: Iterable[str], cpu: str = "") -> Later:
     """Encode a VM's requirements (`needs`) for `Vm.later`. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
-    found = sorted({each for each in needs if len(each) <= LENGTH_MOST})
-    return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(found[:NEEDS_MOST])))
+    cut = {each[:LENGTH_MOST] if _kind(each) == OWN else each for each in needs}  # these protect data: never ignore them
+    found = sorted((each for each in cut if len(each) <= LENGTH_MOST), key=lambda each: (_kind(each) != OWN, each))
+    return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(sorted(found[:NEEDS_MOST]))))
 
 
 def updated(old: Later, reported: Later) -> Later:
@@ -46,9 +50,9 @@ def updated(old: Later, reported: Later) -> Later:
 
 
 @lru_cache(maxsize=1 << 14)
-def _read(later: Later, key: str = KEY) -> frozenset[str]:
+def _read(text: str) -> frozenset[str]:
     try:
-        found = json.loads(dict(later).get(key, "[]"))
+        found = json.loads(text)
     except (ValueError, RecursionError):
         return frozenset()
     return frozenset(each for each in found if isinstance(each, str)) if isinstance(found, list) else frozenset()
@@ -61,7 +65,26 @@ def free_name(name: VmName) -> str:
 
 def needs_of(vm: Vm) -> frozenset[str]:
     """Return what a VM requires from a node. The set is empty if nothing was reported, or if the format is unknown."""
-    return _read(vm.later) if vm.later else frozenset()
+    return _read(dict(vm.later).get(KEY, "[]")) if vm.later else frozenset()
+
+
+def own(vm: Vm, beginning: str = OWN + " ") -> tuple[str, ...]:
+    """Return the VM's needs of kind OWN, sorted. `beginning` selects some of them, for example LOCAL_DISK."""
+    return _beginning(needs_of(vm), beginning) if vm.later else ()
+
+
+@lru_cache(maxsize=1 << 14)
+def _beginning(needs: frozenset[str], beginning: str) -> tuple[str, ...]:
+    return tuple(sorted(each for each in needs if each.startswith(beginning)))
+
+
+def extended(vm: Vm, more: Collection[str]) -> Vm:
+    """Return the VM with additional needs."""
+    return _needing(vm, needs_of(vm).union(more)) if more else vm
+
+
+def _needing(vm: Vm, needs: Iterable[str]) -> Vm:
+    return replace(vm, later=tuple(sorted((dict(vm.later) | {KEY: json.dumps(sorted(needs))}).items())))
 
 
 @lru_cache(maxsize=1 << 10)
@@ -77,7 +100,12 @@ def of_cpu(cpu: str) -> frozenset[str]:
 
 def live_needs(vm: Vm) -> frozenset[str]:
     """Return the additional requirements that the destination of a live migration must meet."""
-    return frozenset[str]().union(*map(of_cpu, _read(vm.later, CPU_KEY)))
+    return _of_cpus(dict(vm.later).get(CPU_KEY, "[]"))
+
+
+@lru_cache(maxsize=1 << 10)
+def _of_cpus(text: str) -> frozenset[str]:
+    return frozenset[str]().union(*map(of_cpu, _read(text)))
 
 
 @lru_cache(maxsize=1 << 14)

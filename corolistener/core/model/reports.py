@@ -99,6 +99,9 @@ class Inventory:
     - `blocked`: VMs whose name is taken on the node by another VM (defined or running), each with the other VM's UUID.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.
     - `migrated`: VMs whose current move has ended here with a successful live migration.
+    - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
+
+    `unmanaged_kib` is the memory of the node's instances that the cluster does not manage.
     """
 
     instances: tuple[Report, ...] = ()
@@ -111,6 +114,8 @@ class Inventory:
     blocked: tuple[tuple[VmName, str], ...] = ()
     saved: tuple[VmName, ...] = ()
     migrated: tuple[VmName, ...] = ()
+    edited: tuple[Report, ...] = ()
+    unmanaged_kib: int = 0
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

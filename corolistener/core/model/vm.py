@@ -45,6 +45,7 @@ class Capacity:
     - `reserved_memory_percent`: the share of the memory that is reserved for the node itself.
     - `vm_limit`: the maximum number of VMs on the node; None if there is no limit.
     - `lacks`: the requirements of managed VMs that the node does not meet (core/model/needs).
+    - `unmanaged_kib`: the memory of the node's unmanaged VMs. A Hello has 0 here; a plan takes the value from the inventory.
     """
 
     node: NodeId
@@ -55,6 +56,12 @@ class Capacity:
     cpu_overcommit_percent: int = 1600
     vm_limit: int | None = None
     lacks: frozenset[str] = frozenset()
+    unmanaged_kib: int = 0
+
+    @property
+    def usable_kib(self) -> int:
+        """The memory for managed VMs."""
+        return self.memory_kib * (100 - self.reserved_memory_percent) // 100 - self.unmanaged_kib
 
 
 Key = tuple[VmName, str]

@@ -6,11 +6,12 @@ from typing import assert_never
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
+from corolistener.core.model import needs
 from corolistener.core.model.levels import FORGET_SINCE
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import choices, inputs
+from corolistener.core.placement import choices, holds, inputs
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import EditVm, Multicast
@@ -28,7 +29,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
-from corolistener.core.recovery import migration
+from corolistener.core.recovery import adoption, migration
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64
@@ -163,8 +164,8 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
         return _fenced(s, request.node), request.node
     row = _changeable(s, request)
     match request:
-        case StartRequest(node=node):
-            row = _started(s, row, node)
+        case StartRequest(node=node, force=force):
+            row = _started(s, _cleared(s, row, node, force), node)
         case MoveRequest(to=to, live=live):
             row = _moved(s, row, to, live)
         case StopRequest():
@@ -196,15 +197,31 @@ def _changeable(s: OperatorsScope, request: StartRequest | StopRequest | MoveReq
     return row
 
 
+def _cleared(s: OperatorsScope, row: Placed, node: NodeId, force: bool) -> Placed:
+    """Return the row from which the VM starts on `node`. Raises Refusal if the start would drop data and is not forced."""
+    name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
+    if here and member_reports.report_of(s, name, row.node) is not None:
+        return row
+    away = node not in (NodeId(0), row.node)
+    if here and away and adoption.edit_pending(s, row):
+        raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
+    if force:
+        return replace(row, vm=holds.overruled(row.vm))
+    if here and name in s.group.peers[row.node].inventory.saved:
+        use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
+        mend = f"there, `{use}` continues with it, and `{discard}` discards it"
+        raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
+    code = "saved" if needs.own(row.vm, needs.SAVED) else "disks" if needs.own(row.vm, needs.LAST_DISKS) else ""
+    if code or (away and needs.own(row.vm)):
+        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
+    return row
+
+
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if not presence.here(s, row.node):
         return _started_elsewhere(s, anew, node)
-    if name in s.group.peers[row.node].inventory.saved:
-        use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
-        mend = f"there, `{use}` continues with it, and `{discard}` discards it"
-        raise Refusal("saved", f"the memory of {name} is saved on {presence.called(s, row.node)}: {mend}")
     if node in (NodeId(0), row.node):
         return replace(row, on=True) if instance is not None else anew
     if instance is not None and instance.unmanaged:

@@ -125,7 +125,7 @@ def _obstacle(checks: Iterable[Check], memory_kib: int, room: Room) -> tuple[Obs
 def _room(capacity: Capacity) -> Room:
     return Room(
         node=capacity.node,
-        memory_kib=capacity.memory_kib * (100 - capacity.reserved_memory_percent) // 100,
+        memory_kib=capacity.usable_kib,
         cpus=capacity.cpus * capacity.cpu_overcommit_percent // 100,
         vms=UNLIMITED if capacity.vm_limit is None else capacity.vm_limit,
         storages=capacity.storages,

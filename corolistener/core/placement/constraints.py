@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from corolistener.core.model.needs import free_name, lacking, needs_of
+from corolistener.core.model.needs import free_name, lacking, needs_of, own
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.ids import NodeId, VmName
@@ -81,7 +81,8 @@ class Allowed(Constraint[tuple[frozenset[NodeId], ...]]):
     obstacle = Obstacle.FORBIDDEN
 
     def wants(self, vms: Sequence[Vm]) -> tuple[frozenset[NodeId], ...]:
-        lists = [vm.nodes for vm in vms if vm.nodes is not None]
+        # `Needs` excludes every node for a VM whose data is on its own node, and names that data.
+        lists = [vm.nodes for vm in vms if vm.nodes is not None and not own(vm)]
         return (frozenset.intersection(*lists),) if lists else ()
 
     def excludes(self, wants: tuple[frozenset[NodeId], ...], room: Room) -> str | None:

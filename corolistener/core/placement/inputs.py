@@ -34,8 +34,9 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
             and (maintained or node not in s.replica.ledger.maintenance)
             and node not in without
         ):
-            taken = _taken(s, peer.inventory)
-            found.append(replace(peer.capacity, lacks=peer.capacity.lacks | taken) if taken else peer.capacity)
+            taken, used = _taken(s, peer.inventory), peer.inventory.unmanaged_kib
+            lacks = peer.capacity.lacks | taken
+            found.append(replace(peer.capacity, lacks=lacks, unmanaged_kib=used) if taken or used else peer.capacity)
     return found
 
 

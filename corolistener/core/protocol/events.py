@@ -5,7 +5,7 @@ from enum import Enum
 
 from corolistener.core.model.config import Cluster, Config
 from corolistener.core.model.edits import Change
-from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
@@ -257,13 +257,14 @@ class ObservedInstance:
 class Listed:
     """All instances that the hypervisor has. Sent after connecting to it, and whenever events may have been lost.
 
-    - `defined`: the names and UUIDs of all defined VMs, running or not.
+    - `defined`: the names and UUIDs of all defined VMs. `written`: those without an instance, as their definitions say.
     - `saved`: the VMs whose memory is saved on this node (`virsh managedsave`), each with the generation in its label.
     """
 
     instances: tuple[ObservedInstance, ...]
     defined: tuple[tuple[VmName, str], ...] = ()
     saved: tuple[tuple[VmName, int], ...] = ()
+    written: tuple[Report, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -281,7 +282,7 @@ class InstanceChanged:
 
 @dataclass(frozen=True, slots=True)
 class Defined:
-    """The definition text of a VM that runs here, from the hypervisor. `definition`: its SHA-256."""
+    """The definition text of a VM that runs or belongs here, from the hypervisor. `definition`: its SHA-256."""
 
     name: VmName
     definition: str
@@ -291,11 +292,12 @@ class Defined:
 @dataclass(frozen=True, slots=True)
 class DefinitionSeen:
     """A definition in the hypervisor is new, changed or removed. `uuid`: the VM's UUID, '' if the definition was removed.
-    `saved`: the generation of the VM's saved memory image on this node; 0 if there is no image."""
+    `saved` (0 if there is no saved memory) and `written` (None if the VM has an instance) are as in `Listed`."""
 
     name: VmName
     uuid: str
     saved: int = 0
+    written: Report | None = None
 
 
 @dataclass(frozen=True, slots=True)

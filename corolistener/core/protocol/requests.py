@@ -19,10 +19,14 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class StartRequest:
-    """Start the VM on `node`, or on its previous node if `node` is 0."""
+    """Start the VM on `node`, or on its previous node if `node` is 0.
+
+    If `force` is True, start it even without the data that only its previous node has (core/placement/holds).
+    """
 
     name: VmName
     node: NodeId = NodeId(0)
+    force: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from corolistener.core.ledger import adopted, member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
-from corolistener.core.model import needs
+from corolistener.core.model import needs, origin
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -83,6 +83,8 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
         if not peer.disallowed:
             for report in peer.inventory.instances:
                 _read(draft, node, report)
+            for report in peer.inventory.edited:
+                _edited(draft, node, report)
             _ended(draft, node, peer)
         if len(draft.placed) + len(draft.forgotten) == before and node not in draft.again:
             s.planning.unread.discard(node)
@@ -103,6 +105,35 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
         draft.forget(row, report.unmanaged)
     elif (changed := _reported(row, node, report, _begins(draft, node, report))) != row:
         _freezes(draft, row, changed)
+
+
+def _edited(draft: Draft, node: NodeId, report: Report) -> None:
+    """Record the definition of a VM that has no instance. A user may have changed, renamed or released the VM."""
+    row = draft.row_of(report.vm)
+    if row is None or (vm := _as_edited(row, node, report)) is None:
+        return
+    if report.let_go:
+        draft.forget(row, report.unmanaged)
+    elif vm.name != row.vm.name:
+        if draft.named(vm.name) is None and not row.on:
+            draft.forget(row, f"it is called {vm.name} now")
+            draft.place(replace(row, vm=vm))
+    elif vm != row.vm:
+        draft.place(replace(row, vm=vm))
+
+
+def _as_edited(row: Placed, node: NodeId, report: Report) -> Vm | None:
+    """Return the VM as `node` has defined it. Return None if the report is outdated, or must not change the row now."""
+    newer = origin.is_at(row.vm, node) or report.vm.definition == row.vm.definition
+    if row.node != node or row.to or row.frozen or not newer:
+        return None
+    return replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
+
+
+def edit_pending(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the VM's node has reported a change of the definition that the row does not contain yet."""
+    reports = (each for each in s.group.peers[row.node].inventory.edited if each.vm.name == row.vm.name)
+    return any(_as_edited(row, row.node, each) not in (None, row.vm) for each in reports)
 
 
 def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
@@ -175,10 +206,17 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
-    if node == row.node:
+    if node == row.node and not _outdated(row, node, report):
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
         vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated(row.vm.later, vm.later))
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
+
+
+def _outdated(row: Placed, node: NodeId, report: Report) -> bool:
+    """Return whether the report may describe an earlier instance, whose definition is older than the row's."""
+    if report.state is None:
+        return origin.recorded(row.vm)
+    return 0 < report.generation < row.generation and origin.is_elsewhere(row.vm, node)
 
 
 def _freezes(draft: Draft, row: Placed, changed: Placed) -> None:

@@ -4,15 +4,15 @@ It is computed on request from the reports of all members, so any node can answe
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from corolistener.core.fencing import agents
 from corolistener.core.membership import presence
-from corolistener.core.model.needs import lacking, needs_of
+from corolistener.core.model.needs import LAST_DISKS, SAVED, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import inputs
+from corolistener.core.placement import holds, inputs
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
@@ -43,7 +43,7 @@ class VmStatus:
     - `state`: running, suspended, starting, none, in-doubt, or lost (the VM's node is lost).
     - `instances`, `troubles`: the members' reports about the VM, by node.
     - `owed`: True if the VM should run, but no node is starting it.
-    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, manager or soon.
+    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, disks, manager or soon.
     - `local`: the storages that the VM needs and that no other member reaches.
     - `pause`: why the VM is suspended, if known, as a value of `Pause`.
     - `unmanaged`: why the VM's node would no longer adopt the VM.
@@ -52,6 +52,7 @@ class VmStatus:
     - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
     - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
     - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
+    - `advice`: which data keeps the VM from starting, and what an operator can type (core/placement/holds).
     """
 
     placed: Placed
@@ -68,6 +69,7 @@ class VmStatus:
     agent_said: str = ""
     lacks: tuple[tuple[NodeId, str], ...] = ()
     bound: str = ""
+    advice: str = ""
 
     @property
     def owed(self) -> bool:
@@ -191,7 +193,14 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
         lacks=lacks,
         bound=_bound(row, members, lacks),
+        advice=_advice(s, row, why),
     )
+
+
+def _advice(s: StatusScope, row: Placed, why: str) -> str:
+    """Return the advice for a VM that waits for its data, or that would wait at its next start."""
+    waits = why == "given-up" or not presence.here(s, row.node) or own(row.vm, LAST_DISKS) or own(row.vm, SAVED)
+    return holds.advice(row.vm, presence.called(s, row.node)) if waits else ""
 
 
 def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
@@ -264,7 +273,8 @@ def _state_in_operation(row: Placed, reports: list[Report]) -> str:
 def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], members: MemberReports) -> str:
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
-    return "starting" if row.on and not row.frozen and not ended and not _given_up(row, members) else "none"
+    waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS)
+    return "starting" if row.on and not waits else "none"
 
 
 def _given_up(row: Placed, members: MemberReports) -> bool:
@@ -283,7 +293,7 @@ def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tu
     if row.frozen:
         return "frozen", ()
     if state == "none":
-        return ("given-up" if _given_up(row, members) else ""), ()
+        return ("disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""), ()
     if any(ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
     if members.refused is None:
@@ -328,7 +338,8 @@ def carriers_of(s: StatusScope) -> tuple[CarrierStatus, ...]:
 def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> CarrierStatus:
     peer = s.group.peers.get(node)
     capacity = peer.capacity if peer is not None else None
-    kept = capacity.memory_kib * (100 - capacity.reserved_memory_percent) // 100 if capacity is not None else 0
+    others = peer.inventory.unmanaged_kib if peer is not None else 0
+    kept = replace(capacity, unmanaged_kib=others).usable_kib if capacity is not None else 0
     return CarrierStatus(
         node=node,
         name=name,

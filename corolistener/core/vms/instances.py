@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.memo import Memo
-from corolistener.core.model.reports import Inventory, Pause, VmState
+from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Key, Vm
 from corolistener.core.protocol.events import ObservedInstance
@@ -40,6 +40,8 @@ class Instances:
     """The UUID of every VM that is defined here, whether it runs or not."""
     saved: dict[VmName, int] = field(default_factory=dict)
     """For each VM with a saved memory image on this node: the generation in which the image was saved."""
+    written: dict[VmName, Report] = field(default_factory=dict)
+    """The VMs that are defined here and have no instance, as their definitions describe them."""
     undefined: set[VmName] = field(default_factory=set)
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
@@ -210,6 +212,8 @@ class Instances:
         instance = self.vms.get(key[0])
         if instance is not None and instance.vm.definition == key[1] != instance.definition:
             instance.definition = key[1]
+            self.turn += 1
+        elif key[0] in self.written:
             self.turn += 1
 
     def retries(self) -> list[Instant]:

@@ -2,42 +2,52 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from types import MappingProxyType
 
+from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.model.reports import Inventory, Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.vms import written
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
 
-NOTHING: Mapping[VmName, str] = MappingProxyType({})
+XEN_HOST = "Domain-0"
+"""The name under which Xen lists the host itself."""
 
 
 def inventory(
-    instances: Instances, ledger: Ledger, me: NodeId, unkept: Mapping[VmName, str] = NOTHING, all_named: bool = True
+    instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore | None = None, all_named: bool = True
 ) -> Inventory:
     """Return this node's inventory.
 
     A foreign instance is included only if its user made it unmanaged, or if its name is in the ledger.
 
-    - `unkept`: for each VM whose definition cannot be stored, the reason.
-    - `all_named`: if False, VMs that have never been in a ledger are omitted (unlisted.named).
+    If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.named).
     """
-    rows = ledger.placements
+    rows, store = ledger.placements, store or DefinitionStore()
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
+    reports = (written.described(_report(each, store.refused), ledger.row_of(each.vm), me) for each in said)
     return Inventory(
-        instances=tuple(_report(instance, unkept.get(instance.vm.name, "")) for instance in said),
+        instances=tuple(reports),
         ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
         dormant=dormant,
         undefined=tuple(sorted(name for name in instances.undefined if name in rows and rows[name].node == me)),
         blocked=tuple(sorted([*blocked, *namesakes])),
-        saved=tuple(sorted(name for name in instances.saved if name in rows and saved(instances, rows[name], me))),
+        saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
         migrated=_migrated(instances, ledger),
+        edited=tuple(written.edited(instances, ledger, me, store)),
+        unmanaged_kib=_unmanaged_kib(instances, ledger),
     )
+
+
+def _unmanaged_kib(instances: Instances, ledger: Ledger) -> int:
+    """Return the memory of the instances that are not in the ledger and will not be adopted."""
+    others = (each for name, each in instances.vms.items() if each.state is not None and name != XEN_HOST)
+    return sum(each.vm.memory_kib for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None)
 
 
 def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
@@ -63,12 +73,7 @@ def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
             yield Trouble(name, f"it could not be moved: {instance.unmoved}")
 
 
-def saved(instances: Instances, row: Placed, me: NodeId) -> bool:
-    """Return True if this node has an up-to-date saved memory image of the VM: no node has started the VM since the save."""
-    return row.node == me and instances.saved.get(row.vm.name) == row.generation
-
-
-def _report(instance: Instance, unkept: str) -> Report:
+def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
     return Report(
         vm=instance.vm
         if instance.vm.definition == instance.definition
@@ -80,7 +85,7 @@ def _report(instance: Instance, unkept: str) -> Report:
         unmanaged=instance.unmanaged,
         let_go=instance.let_go,
         pause="" if instance.doubt or instance.pause is Pause.CALL else instance.pause.value,
-        unkept="" if instance.unmanaged else unkept,
+        unkept="" if instance.unmanaged else unkept.get(instance.vm.name, ""),
         immovable="" if instance.unmanaged else instance.immovable,
     )
 

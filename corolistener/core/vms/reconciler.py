@@ -70,8 +70,8 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
     steady = admission.may_run_vms(s, now) and not s.instances.held and s.departure.emptying is None
     match event:
-        case Listed(observed, defined, saved):
-            rogues.listed(s, defined, saved)
+        case Listed(observed):
+            rogues.listed(s, event)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
@@ -80,8 +80,8 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
         case HypervisorLost():
             s.instances.lost()
-        case DefinitionSeen(name, uuid, memory):
-            rogues.seen(s, name, uuid, memory)
+        case DefinitionSeen():
+            rogues.seen(s, event)
     rogues.judge(s, sure=False)
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
@@ -329,7 +329,7 @@ def say(s: VmsScope, now: Instant) -> None:
     if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
         return
     told = instances.told
-    said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions.refused, named), at=at)
+    said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions, named), at=at)
     if said != told or _overtaken(s, told):
         instances.told, instances.turn = said, instances.turn + 1
         s.out.do(Multicast(said))

@@ -9,6 +9,7 @@ from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.events import DefinitionSeen, Listed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -64,19 +65,22 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     instance.foreign = stranger and free
 
 
-def listed(s: VmsScope, defined: tuple[tuple[VmName, str], ...], saved: tuple[tuple[VmName, int], ...]) -> None:
+def listed(s: VmsScope, event: Listed) -> None:
     """Record the hypervisor's complete lists of defined VMs and of VMs with saved memory."""
-    s.instances.defined, s.instances.saved = dict(defined), dict(saved)
+    s.instances.defined, s.instances.saved = dict(event.defined), dict(event.saved)
+    s.instances.written = {each.vm.name: each for each in event.written}
     s.instances.undefined -= s.instances.defined.keys()
 
 
-def seen(s: VmsScope, name: VmName, uuid: str, saved: int) -> None:
-    """Record a new or removed definition, or a change of the VM's saved memory.
+def seen(s: VmsScope, event: DefinitionSeen) -> None:
+    """Record a new, changed or removed definition, or a change of the VM's saved memory.
 
     If the definition of a VM that is placed on this node disappears, a user must have removed it, because this daemon never
     removes such a definition.
     """
+    name, uuid, saved = event.name, event.uuid, event.saved
     instances, row = s.instances, s.replica.ledger.placements.get(name)
+    instances.written.update({name: event.written}) if event.written is not None else instances.written.pop(name, None)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
     was = instances.defined.pop(name, "")
     instances.turn += 1

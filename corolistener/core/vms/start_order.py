@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from corolistener.core.ledger import replication
+from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner
@@ -64,4 +65,4 @@ def _defined(s: VmsScope, row: Placed) -> bool:
 
 
 def _wanted(row: Placed) -> bool:
-    return row.on and not row.frozen and row.to == 0
+    return row.on and not row.frozen and row.to == 0 and not needs.own(row.vm, needs.LAST_DISKS)

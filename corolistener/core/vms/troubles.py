@@ -3,7 +3,7 @@
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import inventory, pauses
+from corolistener.core.vms import pauses, written
 from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Operation, Target
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
@@ -68,7 +68,7 @@ def _tried_here(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
-    if row.on and not row.to and lies and not instance.ended and inventory.saved(s.instances, row, s.me):
+    if row.on and not row.to and lies and not instance.ended and written.saved(s.instances, row, s.me):
         # The VM's memory was saved, but the hypervisor's event was lost. Treat the VM as shut down, because a fresh start would
         # discard the saved memory.
         instance.ended, instance.ended_at = True, None

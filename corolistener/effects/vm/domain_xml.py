@@ -6,7 +6,7 @@ describes that instance's memory. A manually started instance has no generation.
 
 import hashlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
@@ -25,11 +25,13 @@ COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
 - `definition`: the checksum of the VM's definition. A migration target needs this value, because the VM is not defined there
   yet.
 - `id`: libvirt's id of the instance that was labelled.
+- `disks`: a fingerprint of each disk that the definition had when the instance was first labelled (see `astray`).
 """
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2">`. It may contain any number of `<corovm:together>GROUP`,
 `<corovm:apart>GROUP` and `<corovm:node>ID`. Everything is optional."""
 NUMBER = re.compile("[0-9]{1,18}")
+FINGERPRINTS = re.compile("[0-9a-f ]*")
 CONTROLLER = re.compile("<controller .*?</controller>")
 MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
 OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
@@ -51,6 +53,8 @@ class Content:
     """The parts of a domain's XML that we use.
 
     - `id`: libvirt's id of the instance, or -1 if the VM has no instance.
+    - `data`: the locations to which the VM writes data that must last.
+    - `began`: the attribute `disks` of the instance's label, or None.
     - `bound`: a device or file system (not a disk) that ties the VM to its node, or "".
     - `needs`: the other things that the VM requires from its node (effects/vm/needs).
     - `state`: the VM's state files other than disks (effects/vm/needs).
@@ -66,6 +70,8 @@ class Content:
     memory_kib: int = 0
     cpus: int = 1
     disks: tuple[Disk, ...] = ()
+    data: frozenset[str] = frozenset()
+    began: str | None = None
     bound: str = ""
     needs: tuple[str, ...] = ()
     state: tuple[tuple[str, str], ...] = ()
@@ -94,6 +100,8 @@ def content(xml: str) -> Content:
         memory_kib=0 if memory is None else round(float(memory.text or 0) * KIB.get(memory.get("unit", "KiB").lower(), 1)),
         cpus=int(top.findtext("vcpu", "1")),
         disks=tuple(_disks(top)),
+        data=frozenset(_data(top)),
+        began=began if (began := mark.get("disks")) is not None and FINGERPRINTS.fullmatch(began) else None,
         bound=_bound(top),
         needs=tuple(needs_of(top)),
         cpu=cpu_of(top),
@@ -135,6 +143,36 @@ def _disk(target: str, kind: str, source: Element) -> Disk:
             return Disk(
                 target, kind, next((source.get(key, "") for key in ("file", "dev", "dir", "path") if source.get(key)), "")
             )
+
+
+def _data(top: Element) -> Iterator[str]:
+    """Yield the top image of each disk that keeps the VM's data."""
+    for disk in top.iterfind("devices/disk"):
+        source, passing = disk.find("source"), disk.find("readonly") is not None or disk.find("transient") is not None
+        if source is None or passing or disk.get("device") in ("cdrom", "floppy") or source.get("startupPolicy") == "optional":
+            continue
+        keys = ("pool", "volume") if disk.get("type") == "volume" else ("file", "dev", "dir", "protocol", "name")
+        yield ":".join(filter(None, map(source.get, keys)))
+
+
+def fingerprint(places: Iterable[str]) -> str:
+    """Return a short checksum of a set of disks."""
+    return digest("\n".join(sorted(places)).encode())[:12]
+
+
+def fingerprints(places: Iterable[str]) -> str:
+    """Return the value of the label's attribute `disks`."""
+    return " ".join(fingerprint([each]) for each in sorted(places))
+
+
+def astray(written: Content, live: Content) -> list[str]:
+    """Describe the disks that were changed only in the instance, for example by `virsh attach-disk --live`.
+
+    A difference that comes from an edit of the definition is omitted, because the user wants the next start to differ.
+    """
+    began = (fingerprints(written.data) if live.began is None else live.began).split()
+    added = [f"with {each}" for each in sorted(live.data - written.data) if fingerprint([each]) not in began]
+    return added + [f"without {each}" for each in sorted(written.data - live.data) if fingerprint([each]) in began]
 
 
 def writable(xml: bytes) -> tuple[str, ...]:
@@ -214,10 +252,13 @@ def vm_element(policy: Policy) -> str | None:
     return ElementTree.tostring(top, "unicode") if top.attrib or len(top) else None
 
 
-def copy_element(generation: int, definition: str, suspended: str = "", ending: bool = False, number: int = -1) -> str:
+def copy_element(
+    generation: int, definition: str, suspended: str = "", ending: bool = False, number: int = -1, disks: str | None = None
+) -> str:
     """Return the XML metadata element that labels an instance (see COPY). `number` is libvirt's id of the instance."""
     more = (f' suspended="{suspended}"' if suspended else "") + (' ending="asked"' if ending else "")
     more += f' id="{number}"' if number >= 0 else ""
+    more += f' disks="{disks}"' if disks is not None else ""
     return f'<copy generation="{generation}" definition="{definition}"{more}/>'
 
 

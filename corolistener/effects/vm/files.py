@@ -4,8 +4,12 @@
 affects only the definition (`setvcpus --config`, `attach-disk --config`) sends no event either. But libvirt writes the
 definition to a file each time, and checking the modification times of those files every second is cheap. The same check detects
 snapshots (libvirt keeps a directory per VM), `virsh autostart` (which creates a link) and `virsh managedsave-remove`.
+inotify only ends the wait for the next check early, because the VM may be started on another node right after an edit.
 """
 
+import asyncio
+import contextlib
+import ctypes
 import os
 
 from corolistener.ids import VmName
@@ -15,26 +19,57 @@ DIRECTORIES = (
     *("/etc/libvirt/libxl", "/etc/libvirt/libxl/autostart"),
 )
 EVERY_S = 1.0
+LEAST_S = 0.05
+"""The shortest interval between checks, so that a burst of writes causes few checks."""
+WRITTEN = 0x8 | 0x80 | 0x100 | 0x200
+"""IN_CLOSE_WRITE, IN_MOVED_TO, IN_CREATE and IN_DELETE."""
+LIBC = ctypes.CDLL(None)
 SUFFIXES = (".xml", ".save")
 
 Stamp = tuple[int, int, int]
 
 
 class DefinitionFiles:
-    """Finds the definitions that libvirt has written since the last check. Blocks: call it in a thread."""
+    """Finds the definitions that libvirt has written since the last check."""
 
     def __init__(self, directories: tuple[str, ...] = DIRECTORIES) -> None:
         self._directories = directories
         self._seen: dict[tuple[str, VmName], Stamp] = {}
+        self._inotify = -1
+
+    async def wait(self) -> None:
+        """Wait until a check is due: after EVERY_S, or sooner if a file was written."""
+        loop, written = asyncio.get_running_loop(), asyncio.Event()
+        await asyncio.sleep(LEAST_S)
+        if self._inotify < 0:
+            self._inotify = LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        if (descriptor := self._inotify) < 0:
+            await asyncio.sleep(EVERY_S)
+            return
+        loop.add_reader(descriptor, written.set)
+        try:
+            with contextlib.suppress(TimeoutError, BlockingIOError):
+                async with asyncio.timeout(EVERY_S):
+                    await written.wait()
+                os.read(descriptor, 1 << 16)
+        finally:
+            loop.remove_reader(descriptor)
+
+    def close(self) -> None:
+        """Stop watching. No call of `wait` may be in progress."""
+        descriptor, self._inotify = self._inotify, -1
+        if descriptor >= 0:
+            os.close(descriptor)
 
     def changed(self) -> frozenset[VmName]:
-        """Return the VMs whose files were written, created or removed since the last call.
+        """Return the VMs whose files were written, created or removed since the last call. Blocks: call it in a thread.
 
         Never raises. An unreadable directory counts as empty. This is acceptable because the daemon also rereads all running
         VMs every minute.
         """
         found: dict[tuple[str, VmName], Stamp] = {}
         for directory in self._directories:
+            LIBC.inotify_add_watch(self._inotify, os.fsencode(directory), WRITTEN)  # the directory may be new, or missing
             try:
                 with os.scandir(directory) as entries:
                     for entry in entries:

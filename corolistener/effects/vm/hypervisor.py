@@ -14,13 +14,13 @@ from typing import Any, TypeVar
 
 import libvirt
 
+from corolistener.core.model import origin
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import ResumeVm, StartVm, SuspendVm
 from corolistener.core.protocol.events import (
-    Defined,
-    DefinitionSeen,
     Event,
     HypervisorLost,
     InstanceChanged,
@@ -31,13 +31,14 @@ from corolistener.core.protocol.events import (
 from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import leftovers, operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
-from corolistener.effects.vm.files import EVERY_S, DefinitionFiles
+from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import CallsInFlight, VmAction, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.sights import listing, same_instance
+from corolistener.effects.vm.sights import Announced, same_instance
 from corolistener.effects.vm.stop_causes import Ends
+from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -54,10 +55,13 @@ memory or CPUs in a definition, or a dead storage server."""
 LACKS_S = 5.0
 """Interval between checks of this node's resources while a resource that a VM needs, such as a bridge, is missing."""
 
-FACTS = {"defined": "vm-definition-stays", "discarded": "vm-memory-discarded"}
+FACTS = {
+    "defined": "vm-definition-stays",
+    "discarded": "vm-memory-discarded",
+    "replaced": "vm-definition-replaced",
+    "adapted": "vm-console-moved",
+}
 """Maps the keys in the `facts` of an action's outcome to log codes."""
-
-Tell = Callable[[str, Mapping[str, object]], None]
 
 
 class Hypervisor:
@@ -84,7 +88,7 @@ class Hypervisor:
         self._settings, self._me, self._observe, self._told, self._definition = settings, me, observe, told, definition
         self._keep_text = keep
         self._room = Room(settings, me)
-        self._flights = CallsInFlight(self._landed)
+        self._flights = CallsInFlight(self._landed, me)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
         self._life = 0
@@ -95,9 +99,9 @@ class Hypervisor:
         self._files = DefinitionFiles()
         self._pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
-        self._defined: dict[VmName, str] = {}
-        self._named: dict[VmName, tuple[str, int]] = {}
-        self._managed: Mapping[str, VmName] = {}
+        self._announced = Announced(observe)
+        self._upkeep = Upkeep(me, told, self._spawn)
+        self._managed: Mapping[str, Placed] = {}
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
@@ -117,6 +121,8 @@ class Hypervisor:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.sleep(0)  # lets the cancelled watcher remove its reader
+        self._files.close()
         self._lines, self._listed = None, False
         self._life += 1
         if self._opened is not None:
@@ -189,7 +195,7 @@ class Hypervisor:
         """
         end = asyncio.get_running_loop().time() + REFRESH_S
         while asyncio.get_running_loop().time() < end:
-            await asyncio.sleep(EVERY_S)
+            await self._files.wait()
             if self._room.lacks and asyncio.get_running_loop().time() >= self._room.measured_at + LACKS_S:
                 await self._measure(lines)
             for name in sorted(await detached(self._files.changed)):
@@ -264,11 +270,18 @@ class Hypervisor:
             if self._lines is not None:
                 self._spawn(self._remeasure(self._lines))
 
-    def manage(self, names: Mapping[str, VmName]) -> None:
-        """Set the managed VMs, by UUID. The UUIDs identify orphaned QEMU processes, which libvirt no longer tracks."""
-        if any(uuid in names and uuid not in self._managed for uuid in self._orphans):
+    def manage(self, rows: Mapping[str, Placed]) -> None:
+        """Set the ledger's rows, by UUID.
+
+        The rows identify orphaned QEMU processes, which libvirt no longer tracks. They also show which definitions of stopped
+        VMs the core needs, and which saved memory is outdated.
+        """
+        if any(uuid in rows and uuid not in self._managed for uuid in self._orphans):
             self._lost.set()  # force a reconnect: orphaned processes are terminated on connect
-        self._managed = names
+        self._managed = rows
+        for inspected in self._sights.values() if self._listed else ():
+            if inspected.written is not None:
+                self._compare(inspected)
 
     async def _remeasure(self, lines: Lines) -> None:
         with contextlib.suppress(Fault, TimeoutError):
@@ -290,14 +303,13 @@ class Hypervisor:
         await self._define_again(lines, sights)
         lost = await self._end_lost(processes, sights)
         for name, inspected in sights.items():
-            self._notice(name, inspected, self._sights.get(name))
+            self._upkeep.notice(lines, inspected, self._sights.get(name))
         before, self._sights = self._sights, sights
         instances = [inspected.observed for _, inspected in sorted(sights.items()) if inspected.observed is not None]
-        for observed in instances:
-            self._define(sights[observed.vm.name])
+        for _, inspected in sorted(sights.items()):
+            self._compare(inspected)
         self._listed = True
-        self._named = {name: (inspected.uuid, inspected.saved) for name, inspected in sights.items() if inspected.text}
-        self._observe(listing((self._careful(each) for each in instances), self._named))
+        self._announced.everything((self._careful(each) for each in instances), sights)
         self._ended_unheard(before)
         for name in lost:
             self._observe(InstanceChanged(name, None, by_user=False))
@@ -309,7 +321,7 @@ class Hypervisor:
         for name, inspected in list(sights.items()):
             was = self._sights.get(name)
             runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
-            if not runs or inspected.text or inspected.why or was is None or was.uuid != inspected.uuid or not was.text:
+            if not runs or inspected.defined or inspected.why or was is None or was.uuid != inspected.uuid or not was.defined:
                 continue
             await within(LOOK_S, partial(operations.define, lines, was.text))
             if (anew := await within(LOOK_S, partial(look, lines, self._rules, name))) is not None:
@@ -322,7 +334,8 @@ class Hypervisor:
         self._orphans = processes.keys() - {inspected.uuid for inspected in sights.values() if inspected.id >= 0}
         ended = []
         for uuid, pid in processes.items():
-            name, inspected = known.get(uuid, (self._managed.get(uuid, VmName("")), None))
+            row = self._managed.get(uuid)
+            name, inspected = known.get(uuid, (row.vm.name if row is not None else VmName(""), None))
             ours = bool(name) if inspected is None else not inspected.why
             if ours and uuid in self._orphans and await detached(partial(leftovers.end, pid, uuid)):
                 self._told("vm-process-ended", {"vm": name, "pid": pid})
@@ -370,17 +383,17 @@ class Hypervisor:
         # If libvirt still lists the same instance, this read may be older than a recorded stop event. So keep the stop event
         # for the next read.
         by_user = None if same_instance(inspected, was) else self._ends.take(name)
-        self._notice(name, inspected, was)
         if inspected is None:
             self._sights.pop(name, None)
         else:
             self._sights[name] = inspected
-        self._name(name, *((inspected.uuid, inspected.saved) if inspected is not None and inspected.text else ("", 0)))
+            self._upkeep.notice(self._lines, inspected, was)
+            self._compare(inspected)
+        self._announced.definition(name, inspected)
         had = was.observed if was is not None else None
         if inspected is not None and inspected.observed is not None:
             if by_user is not None and had is not None and was is not None and was.id != inspected.id:
                 self._observe(InstanceChanged(name, None, by_user))
-            self._define(inspected)
             self._observe(InstanceChanged(name, self._careful(inspected.observed)))
         elif had is not None or by_user is not None or self._turns[name]:
             # libvirt can list a VM as stopped before the stop event arrives. Until then, the cause is unknown (None).
@@ -405,36 +418,11 @@ class Hypervisor:
             return replace(observed, pause=Pause.OTHER)
         return observed
 
-    def _name(self, name: VmName, uuid: str, saved: int) -> None:
-        """Notify the core if a VM was defined or undefined, or if its UUID or its saved memory image has changed."""
-        if self._named.get(name, ("", 0)) != (uuid, saved):
-            self._named.update({name: (uuid, saved)}) if uuid else self._named.pop(name)
-            self._observe(DefinitionSeen(name, uuid, saved))
-
-    def _define(self, inspected: Inspection) -> None:
-        """Report a new definition to the core. Call this before reporting an instance that uses the definition."""
-        definition = inspected.observed.vm.definition if inspected.observed is not None else ""
-        if definition and inspected.text and self._defined.get(inspected.name) != definition:
-            self._defined[inspected.name] = definition
-            self._observe(Defined(inspected.name, definition, inspected.text))
-
-    def _notice(self, name: VmName, inspected: Inspection | None, was: Inspection | None) -> None:
-        """Log each new problem of a VM once, and turn off the autostart of a managed VM."""
-        if inspected is None:
-            return
-        if inspected.why and (was is None or was.why != inspected.why):
-            self._told("vm-not-ours", {"vm": name, "why": inspected.why})
-        if (own := inspected.own) and (was is None or was.own != own):
-            self._told("vm-bound", {"vm": name, "why": own})
-        if inspected.mistakes and (was is None or was.mistakes != inspected.mistakes):
-            self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(inspected.mistakes)})
-        if inspected.autostart and not inspected.why and (lines := self._lines) is not None:
-            self._told("vm-autostart-off", {"vm": name})
-            self._spawn(self._stop_autostart(lines, name))
-
-    async def _stop_autostart(self, lines: Lines, name: VmName) -> None:
-        with contextlib.suppress(Fault, TimeoutError):  # on failure, this is retried at the next read of the VM
-            await within(LOOK_S, lambda: operations.stop_autostart(lines, name))
+    def _compare(self, inspected: Inspection) -> None:
+        """Act on how a VM in libvirt differs from its row in the ledger."""
+        row = self._managed.get(inspected.uuid)
+        self._announced.text(inspected, own=row is not None and origin.is_at(row.vm, self._me))
+        self._upkeep.compare(self._lines, inspected, row)
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
         """Return (name, reason) for each VM in libvirt that the cluster does not manage."""

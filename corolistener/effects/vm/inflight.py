@@ -15,11 +15,12 @@ from corolistener.core.protocol.events import Outcome
 from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Fault, Lines, plainly
-from corolistener.effects.vm.operations import Call, Guard, Keep, Text
+from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
+from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
 from corolistener.errors import EffectError
-from corolistener.ids import VmName
+from corolistener.ids import NodeId, VmName
 
 VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | MigrateVm | ShutDownVm | EditVm
 SLOW_MOST = 8
@@ -46,8 +47,8 @@ class Flight:
 class CallsInFlight:
     """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues."""
 
-    def __init__(self, landed: Callable[[VmName], None]) -> None:
-        self._landed = landed
+    def __init__(self, landed: Callable[[VmName], None], me: NodeId) -> None:
+        self._landed, self._me = landed, me
         self._air: dict[VmName, list[Flight]] = {}
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
@@ -71,7 +72,7 @@ class CallsInFlight:
             case StartVm():
                 if not self.rogue(action.vm.name, StopVm):
                     ends.begin(action.vm.name)
-                return await self._fly(action, call, lambda: operations.start(call, action, text, keep), slow=True)
+                return await self._fly(action, call, lambda: operations.start(call, action, text, keep, self._me), slow=True)
             case ResumeVm():
                 return await self._fly(action, call, lambda: operations.resume(call, action))
             case SuspendVm():

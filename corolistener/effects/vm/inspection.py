@@ -7,14 +7,15 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model.needs import OWN, needs_of, stored
-from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model import origin
+from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, OWN, stored
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
-from corolistener.effects.vm.domain_xml import Content, canonical, content, digest
+from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.ids import NodeId, VmName
@@ -35,6 +36,11 @@ PAUSES = {
 }
 """Maps libvirt's pause reasons to `Pause`. Other reasons (migration, dump, save, snapshot) map to BUSY while the job runs."""
 REVERTED = (libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_FROM_SNAPSHOT)
+UNSETTLED = {
+    (libvirt.VIR_DOMAIN_PAUSED, why) for why in (libvirt.VIR_DOMAIN_PAUSED_MIGRATION, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
+}
+"""The states in which an instance without a definition may be migrating to this node. Otherwise such a VM is transient."""
+NOT_SHARED = "not on shared storage"
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
 
@@ -54,7 +60,9 @@ class Inspection:
     - `id`: libvirt's id of the instance. It changes with every start.
     - `why`: the reason why the cluster does not manage the VM, or "" for a managed VM.
     - `observed`: the VM's instance, or None. Instances of unmanaged VMs are reported too.
-    - `text`: the definition. Empty if the VM was started without being defined, or is still migrating to this node.
+    - `text`: the definition. For a transient VM, libvirt derives it from the instance. Empty during an incoming migration.
+    - `defined`: True if libvirt keeps the definition when the instance ends.
+    - `written`: the VM as its definition describes it, if the VM has no instance.
     - `off`: libvirt's reason for the shut-off state.
     - `own`: a description of the VM's state files that exist only on this node.
     - `saved`: the generation in the label of the VM's saved memory image, or 0 if there is no image or no label.
@@ -71,6 +79,8 @@ class Inspection:
     off: int = 0
     own: str = ""
     saved: int = 0
+    defined: bool = False
+    written: Report | None = None
 
 
 def find(connection: Connection, name: VmName) -> Domain | None:
@@ -115,12 +125,14 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
     number, active = max(domain.ID(), -1), domain.isActive()
     now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
     state, reason = domain.state()
-    text = b""
+    text, defined = b"", bool(domain.isPersistent())
     try:
         live, written = content(now), content(secure)
-        if domain.isPersistent():
+        if defined or (state, reason) not in UNSETTLED:
             text = canonical(secure)
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
+        if text:
+            vm = replace(vm, later=origin.seen(vm.later, fingerprint(written.data)))
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
@@ -128,28 +140,31 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
         # The VM was reverted to a snapshot, which restored an old label. Ignore the old generation in that label. The memory
         # matches the disks, because the disks were reverted too.
         live = replace(live, generation=0, suspended="", ending=False)
-    runs = VmState.SUSPENDED if state in STILL else VmState.RUNNING
+    runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
     pause = paused(domain, state, reason, live)
-    autostart = False
-    with contextlib.suppress(libvirt.libvirtError):  # a VM that is not defined here has no autostart
-        autostart = bool(domain.autostart())
     return Inspection(
         name=name,
         uuid=written.uuid,
         id=number if active else -1,
         why=why,
-        observed=ObservedInstance(
-            vm, runs, live.generation, why, written.policy.managed is False, pause, live.ending, immovable(domain, live)
-        )
+        observed=ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, immovable(domain, live))
         if active
         else None,
         text=text,
-        autostart=autostart,
+        autostart=_autostart(domain),
         mistakes=written.mistakes,
-        own=" and ".join(sorted(each for each in needs_of(vm) if each.startswith(f"{OWN} "))),
+        own="" if why else " and ".join(_own_state(_state_storages(written, live, rules))),
         off=reason if state == libvirt.VIR_DOMAIN_SHUTOFF else 0,
         saved=0 if active else saved(domain),
+        defined=defined,
+        written=None if active else Report(vm, None, unmanaged=why, let_go=released),
     )
+
+
+def _autostart(domain: Domain) -> bool:
+    with contextlib.suppress(libvirt.libvirtError):  # a VM that is not defined here has no autostart
+        return bool(domain.autostart())
+    return False
 
 
 def saved(domain: Domain) -> int:
@@ -206,13 +221,14 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks)))
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
-    local = next((str(disk) for disk, storage in lies.items() if storage is None), "") or written.bound or live.bound
+    unshared = [str(disk) for disk, storage in lies.items() if storage is None]
+    local = next(iter(unshared), "") or written.bound or live.bound
     state = _state_storages(written, live, rules)
-    needs = (*written.needs, *(f"{OWN} {what}" for what, storage in state.items() if storage is None))
+    needs = (*written.needs, *_own_state(state), *_own_disks(unshared, astray(written, live)))
     vm = Vm(
         name=name,
-        memory_kib=live.memory_kib,
-        cpus=live.cpus,
+        memory_kib=max(live.memory_kib, written.memory_kib),  # the next start uses the definition
+        cpus=max(live.cpus, written.cpus),
         priority=policy.priority or 0,
         start_order=policy.start_order or 0,
         storages=frozenset(storage for storage in (*lies.values(), *state.values()) if storage is not None),
@@ -225,7 +241,17 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     )
     why = _unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
-    return (replace(vm, definition="", later=()) if why else vm), why
+    return (replace(vm, definition="") if why else vm), why
+
+
+def _own_state(state: Mapping[str, str | None]) -> list[str]:
+    """Return the needs for the state files that exist only on this node."""
+    return sorted(f"{OWN} {what}" for what, storage in state.items() if storage is None)
+
+
+def _own_disks(unshared: list[str], changed: list[str]) -> list[str]:
+    """Return the needs for local disks, and for disks that were changed only in the instance."""
+    return [f"{LOCAL_DISK} {each}" for each in unshared] + [f"{LAST_DISKS} (it ran {', '.join(changed)})"] * bool(changed)
 
 
 def _state_storages(written: Content, live: Content, rules: Rules) -> dict[str, str | None]:
@@ -247,7 +273,7 @@ def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:
         return "its metadata says manage no"
     match manage:
         case Manage.SHARED:
-            return f"not on shared storage: {local}" if local else ""
+            return f"{NOT_SHARED}: {local}" if local else ""
         case Manage.TAGGED:
             return "" if policy.managed else "its metadata does not say manage yes"
         case Manage.ALL:

@@ -1,9 +1,11 @@
 """Lists the resources that a VM definition requires (core/model/needs), and checks which files and devices this node has."""
 
+import contextlib
+import ipaddress
 import os
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
@@ -12,15 +14,36 @@ from corolistener.core.model.needs import of_cpu
 KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
 KIB = {"": 1, "k": 1, "kib": 1, "m": 1024, "mib": 1024, "g": 1024**2, "gib": 1024**2}
-ON_DISK = ("file ", "directory ", "hugepages ", "bridge ", "device ")
+ON_DISK = ("file ", "directory ", "hugepages ", "hugepage-memory ", "bridge ", "device ", "address ")
 """Name prefixes of the resources that a VM can require and that can be checked without libvirt, such as files."""
-ENDS = ("serial", "parallel", "console", "channel")
+ENDS = ("serial", "parallel", "console", "channel", "redirdev", "smartcard")
 """Character devices of a VM that are connected to a file, socket or device on the node."""
 FILES = ("os/kernel", "os/initrd", "os/dtb", "os/loader", "os/acpi/table", "devices/emulator", "devices/rng/backend")
 FILE_ATTRIBUTES = (
     *(("devices/*/rom", "file"), ("sysinfo/entry", "file"), ("devices/graphics/gl", "rendernode")),
     *(("devices/interface/script", "path"), ("devices/interface[@type='vhostuser']/source[@mode='client']", "path")),
+    *(("devices/interface[@type='vdpa']/source", "dev"), ("devices/shmem/server", "path")),
+    *(("devices/disk/source/reservations/source", "path"), ("devices/disk[@type='vhostuser']/source", "path")),
 )
+CREATED = (
+    *(("devices/*/log", "file"), ("devices/graphics", "socket"), ("devices/graphics/listen", "socket")),
+    *(("devices/interface[@type='vhostuser']/source[@mode='server']", "path"), ("devices/audio[@type='file']", "path")),
+)
+"""The attributes that name a file which QEMU creates, so that only its directory must exist."""
+PRIVATE = re.compile(r"/(?:var/lib|run|var/run)/libvirt/qemu/(?:channel/(?:target/)?(?:domain-)?|domain-)[0-9]+-")
+"""Matches the paths in the directories that libvirt creates for each instance."""
+DEVICES = {"devices/vsock": "/dev/vhost-vsock", "launchSecurity[@type='sev']": "/dev/sev"}
+SETS = {
+    "/sys/devices/system/cpu/cpu": (("vcpu", "cpuset"), ("cputune/*", "cpuset")),
+    "/sys/devices/system/node/node": (("numatune/*", "nodeset"),),
+}
+"""The attributes that name processors and NUMA nodes of the host, by the beginning of their directories."""
+ADDRESSES = (
+    *(("devices/graphics", "listen"), ("devices/graphics/listen[@type='address']", "address")),
+    *(("devices/*/source[@mode='bind']", "host"), ("devices/interface[@type='server']/source", "address")),
+    ("devices/interface/source/local", "address"),
+)
+"""The attributes that name an address on which QEMU listens."""
 
 
 def needs_of(top: Element) -> Iterator[str]:
@@ -34,26 +57,68 @@ def needs_of(top: Element) -> Iterator[str]:
     yield from _files(top)
     yield from _hugepages(top)
     yield from _networks(top)
-    yield from (f"secret {each.get('uuid')}" for each in top.iterfind("devices/disk//secret[@uuid]"))
-    yield from (f"directory {os.path.dirname(each.get('file', ''))}" for each in top.iterfind("devices/*/log[@file]"))
+    yield from _pinned(top)
+    yield from _addresses(top)
+    yield from _of_libvirt(top)
+    for path in _values(top, CREATED):
+        yield from _directory(path)
     for tag in ENDS:
         for end in top.iterfind(f"devices/{tag}"):
             yield from _end(end)
 
 
+def _values(top: Element, attributes: Iterable[tuple[str, str]]) -> list[str]:
+    """Return the values of these attributes, each given as (path of the element, key)."""
+    return [value for tag, key in attributes for each in top.iterfind(tag) if (value := each.get(key))]
+
+
+def _directory(path: str) -> Iterator[str]:
+    """Yield the directory in which QEMU creates the file `path`, unless libvirt creates that directory."""
+    if path.startswith("/") and not PRIVATE.match(path):
+        yield f"directory {os.path.dirname(path)}"
+
+
+def _pinned(top: Element) -> Iterator[str]:
+    """Yield the highest processor and the highest NUMA node to which the VM is pinned. Every host has number 0."""
+    for directory, attributes in SETS.items():
+        parts = [part for value in _values(top, attributes) for part in value.split(",") if "^" not in part]
+        if highest := max((int(number) for part in parts for number in re.findall("[0-9]{1,9}", part)), default=0):
+            yield f"directory {directory}{highest}"
+
+
+def _addresses(top: Element) -> Iterator[str]:
+    """Yield the host's IP addresses on which the VM's consoles and sockets listen."""
+    for text in _values(top, ADDRESSES):
+        with contextlib.suppress(ValueError):  # a host name may mean another address on each node
+            address = ipaddress.ip_address(text)
+            if not (address.is_unspecified or address.is_loopback or address.is_multicast):
+                yield f"address {address}"
+
+
+def _of_libvirt(top: Element) -> Iterator[str]:
+    """Yield the secrets and the security drivers that libvirt must have."""
+    for uuid in _values(top, (("devices/disk//secret", "uuid"), ("devices/tpm/backend/encryption", "secret"))):
+        yield f"secret {uuid}"
+    yield from (f"secret-for {each.get('type')} {each.get('usage')}" for each in top.iterfind("devices/disk//secret[@usage]"))
+    yield from (f"security-driver {each}" for each in _values(top, (("seclabel", "model"),)) if each != "none")
+
+
 def _files(top: Element) -> Iterator[str]:
     """Yield the files that the definition names by absolute path."""
     paths = [each.text or "" for tag in FILES for each in top.iterfind(tag)]
-    paths += [each.get(key, "") for tag, key in FILE_ATTRIBUTES for each in top.iterfind(tag)]
+    paths += _values(top, FILE_ATTRIBUTES) + [path for tag, path in DEVICES.items() if top.find(tag) is not None]
     yield from (f"file {path.strip()}" for path in paths if path.strip().startswith("/"))
 
 
 def _hugepages(top: Element) -> Iterator[str]:
-    """Yield the sizes of the huge pages that back the VM's memory."""
+    """Yield the sizes of the huge pages that back the VM's memory, and how much memory they must provide together."""
     for page in top.iterfind("memoryBacking/hugepages"):
         sizes = [_kib(each) for each in page.iterfind("page")]
         yield from (f"hugepages {size} KiB" for size in sizes if size)
         yield from () if sizes else ("hugepages of any size",)
+        memory = top.findtext("memory[@unit='KiB']", "")
+        if memory.isdecimal() and page.find("page[@nodeset]") is None:
+            yield f"hugepage-memory {memory} KiB"
 
 
 def _networks(top: Element) -> Iterator[str]:
@@ -64,6 +129,8 @@ def _networks(top: Element) -> Iterator[str]:
             if source is not None and interface.get("type") == kind and source.get(key):
                 yield f"{word} {source.get(key)}"
     yield from (f"filter {each.get('filter')}" for each in top.iterfind("devices/interface/filterref[@filter]"))
+    yield from (f"device {each}" for each in _values(top, (("devices/interface/target[@managed='no']", "dev"),)))
+    yield from (f"network {each}" for each in _values(top, (("devices/graphics/listen[@type='network']", "network"),)))
 
 
 def cpu_of(top: Element) -> str:
@@ -91,7 +158,7 @@ def _end(end: Element) -> Iterator[str]:
         return
     created = end.get("type") == "file" or (end.get("type") == "unix" and source.get("mode") != "connect")
     if created:
-        yield f"directory {os.path.dirname(path)}"
+        yield from _directory(path)
     elif end.get("type") in ("dev", "pipe") or (end.get("type") == "unix" and source.find("reconnect[@enabled='yes']") is None):
         yield f"file {path}"
 
@@ -109,7 +176,7 @@ def state_of(top: Element) -> Iterator[tuple[str, str]]:
 
 
 def on_disk(need: str) -> bool:
-    """Whether the needed file, directory, huge pages or network device exists on this node. Blocks if a disk hangs."""
+    """Whether the needed file, directory, huge pages, address or network device exists on this node. Blocks if a disk hangs."""
     kind, _, name = need.partition(" ")
     match kind:
         case "file":
@@ -119,11 +186,26 @@ def on_disk(need: str) -> bool:
         case "hugepages":
             size = name.removesuffix(" KiB") if name.endswith(" KiB") else "*"
             return any(map(_pages, HUGEPAGES.glob(f"hugepages-{size}kB/nr_hugepages")))
+        case "hugepage-memory":
+            sizes = {path: re.sub("[^0-9]", "", path.parent.name) for path in HUGEPAGES.glob("hugepages-*kB/nr_hugepages")}
+            wanted = name.removesuffix(" KiB")
+            return wanted.isdecimal() and sum(_pages(path) * int(size) for path, size in sizes.items()) >= int(wanted)
+        case "address":
+            return _can_listen(name)
         case _:
             try:
                 return bool(socket.if_nametoindex(name))
             except OSError:
                 return False
+
+
+def _can_listen(address: str) -> bool:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return True
 
 
 def _pages(path: Path) -> int:

@@ -1,4 +1,4 @@
-"""Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs and machine types."""
+"""Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs, machine types, drivers."""
 
 import contextlib
 from collections.abc import Iterable
@@ -11,6 +11,9 @@ from corolistener.effects.vm.connections import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
+USAGES = {"ceph": libvirt.VIR_SECRET_USAGE_TYPE_CEPH, "iscsi": libvirt.VIR_SECRET_USAGE_TYPE_ISCSI}
+USAGES["passphrase"] = libvirt.VIR_SECRET_USAGE_TYPE_VOLUME
+MODELS = "host/secmodel/model"
 
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
@@ -18,7 +21,7 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
-        if kind in ("network", "filter", "secret") and not _has(connection, kind, name):
+        if kind in ("network", "filter", "secret", "secret-for", "security-driver") and not _has(connection, kind, name):
             missing.add(need)
         if kind == "cpu" and not _compatible(connection, *name.split()):
             missing.add(need)
@@ -32,13 +35,18 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
 
 
 def _has(connection: Connection, kind: str, name: str) -> bool:
-    """Whether libvirt has this active network, filter or secret.
+    """Whether libvirt has this active network, filter, secret or security driver.
 
     Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
     """
     try:
         if kind == "network":
             return bool(connection.networkLookupByName(name).isActive())
+        if kind == "security-driver":
+            return name in [each.text for each in ElementTree.fromstring(connection.getCapabilities()).iterfind(MODELS)]
+        if kind == "secret-for":
+            usage, _, what = name.partition(" ")
+            return usage not in USAGES or connection.secretLookupByUsage(USAGES[usage], what) is not None
         (connection.nwfilterLookupByName if kind == "filter" else connection.secretLookupByUUIDString)(name)
     except libvirt.libvirtError:
         return False

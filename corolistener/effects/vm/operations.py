@@ -13,16 +13,17 @@ from dataclasses import dataclass, field
 
 import libvirt
 
-from corolistener.core.protocol import commands
+from corolistener.core.model import origin
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import ALONE, Connection, Domain, Lines, code, words
-from corolistener.effects.vm.inspection import DEFINITION, find, saved, working
+from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.settings import Target
+from corolistener.effects.vm.starting import Text, about_memory, discard, newest, text_of, with_free_ports
 from corolistener.errors import EffectError
-from corolistener.ids import VmName
+from corolistener.ids import NodeId, VmName
 
 LIVE, CONFIG = libvirt.VIR_DOMAIN_AFFECT_LIVE, libvirt.VIR_DOMAIN_AFFECT_CONFIG
 MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
@@ -68,7 +69,6 @@ may be transient."""
 ABSENT = Outcome(Result.DONE, facts=(("absent", "yes"),))
 DONE = Outcome(Result.DONE)
 
-Text = Callable[[VmName, str], bytes]
 Keep = Callable[[VmName, bytes], None]
 """A callback that saves the XML of a VM definition before the definition is replaced."""
 Guard = Callable[[Domain, bool], str]
@@ -108,56 +108,53 @@ def active(domain: Domain | None) -> bool:
     return domain is not None and bool(domain.isActive())
 
 
-def start(call: Call, action: StartVm, text: Text, keep: Keep) -> Outcome:
-    """Define the VM as the ledger specifies, and start it suspended. The instance's label records the VM's generation."""
+def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Outcome:
+    """Start the VM suspended, from its newest definition. The instance's label records the VM's generation.
+
+    On the VM's origin, the newest definition is libvirt's. On any other node, it is the ledger's (core/model/origin).
+    """
     with call.on(action.vm.name, action.vm.uuid) as (connection, domain):
         if active(domain):
             return Outcome(Result.DONE, facts=(("kept", "yes"),))
-        domain = _defined(call, connection, domain, action, text, keep)
-        if why := call.guard(domain, True):
+        own, facts = origin.is_at(action.vm, me), dict[str, str]()
+        found, why = newest(domain, action.vm, text, own)
+        if why:
+            return Outcome(Result.REFUSED, why)
+        domain = _defined(call, connection, domain, action, found, keep, facts)
+        if (why := call.guard(domain, True)) and not (own and why.startswith(NOT_SHARED)):
             raise EffectError("StartVm", f"it would not be ours: {why}")
-        outcome = DONE
         if domain.hasManagedSaveImage():
             # Never start with a saved memory image: libvirt would restore that memory, even if another node has changed the
             # disks.
-            if not 0 < (generation := saved(domain)) < action.generation:
-                use, discard = (commands.virsh(verb, domain.name()) for verb in ("start", "managedsave-remove"))
-                return Outcome(Result.REFUSED, f"its memory was saved here: `{use}` continues with it, `{discard}` discards it")
             call.step("StartVm")
-            domain.managedSaveRemove()
-            why = f"the saved memory is from generation {generation}, and the VM has been started since then"
-            outcome = Outcome(Result.DONE, facts=(("discarded", why),))
+            if not (why := discard(domain, action.generation)):
+                return Outcome(Result.REFUSED, about_memory(action.vm, me))
+            facts["discarded"] = why
         if domain.autostart():
             domain.setAutostart(0)
         call.step("StartVm")
-        _create(call, domain)
-        _mark(domain, action.generation)
-    return outcome
+        _mark(_create(call, connection, domain, facts), action.generation)
+    return Outcome(Result.DONE, facts=tuple(facts.items()))
 
 
-def _defined(call: Call, connection: Connection, domain: Domain | None, action: StartVm, text: Text, keep: Keep) -> Domain:
-    """Define the domain as the action specifies, and return it. If the action names no definition, the present one is used.
+def _defined(
+    call: Call, connection: Connection, domain: Domain | None, action: StartVm, found: bytes, keep: Keep, facts: dict[str, str]
+) -> Domain:
+    """Define the domain from the text `found`, and return it. If `found` is empty, the present definition is used.
 
     An existing definition of the same VM is first saved as a backup, and then replaced.
     """
-    wanted, other = action.vm.definition, _same(connection, action)
+    other = _same(connection, action)
     if other is not None and other.isActive():
         raise EffectError("StartVm", f"it runs here under another name, {other.name()}")
-    if domain is not None:
-        here = domain.XMLDesc(DEFINITION)
-        if wanted in ("", domain_xml.digest(domain_xml.canonical(here))):
-            optional = domain_xml.optional_media(here)
-            return domain if optional == here else connection.defineXML(optional)
-    try:
-        found = text(action.vm.name, wanted) if wanted else b""
-    except (LookupError, OSError) as error:
-        raise EffectError("StartVm", f"its definition {wanted[:12]} cannot be read here: {error}") from error
-    if not found:
-        raise EffectError("StartVm", f"its definition {wanted[:12]} is not here" if wanted else "it is not defined here")
+    if domain is not None and not found:
+        optional = domain_xml.optional_media(here := domain.XMLDesc(DEFINITION))
+        return domain if optional == here else connection.defineXML(optional)
     call.step("StartVm")
     for old in (domain, other):
         if old is not None:
-            keep(VmName(old.name()), domain_xml.canonical(old.XMLDesc(DEFINITION)))
+            keep(VmName(old.name()), replaced := text_of(old))
+            facts["replaced"] = f"the definition that was here is kept as {domain_xml.digest(replaced)}.xml"
     if other is not None:
         _undefine(other)  # a failure is ignored here, because `defineXML` then raises an error
     return connection.defineXML(domain_xml.optional_media(found.decode()))
@@ -179,8 +176,8 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
     return found if found.name() != action.vm.name else None
 
 
-def _create(call: Call, domain: Domain) -> None:
-    """Create a suspended instance.
+def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
+    """Create a suspended instance, and return it. If a console's port is in use, only the instance gets another port.
 
     libvirt's test hypervisor cannot start a VM paused, so there the VM is started and then suspended. This is safe, because the
     test hypervisor runs no guest code.
@@ -188,8 +185,13 @@ def _create(call: Call, domain: Domain) -> None:
     if call.lines.kind == ALONE:
         domain.create()
         domain.suspend()
-    else:
-        domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
+        return domain
+    adapted, ports = with_free_ports(domain.XMLDesc(DEFINITION))
+    if ports:
+        facts["adapted"] = f"port {', '.join(ports)} is in use"
+        return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
+    domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
+    return domain
 
 
 def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
@@ -200,8 +202,10 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
     if not (generation or suspended or ending):
         domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, LIVE)
         return
-    definition = domain_xml.digest(domain_xml.canonical(domain.XMLDesc(DEFINITION))) if domain.isPersistent() else ""
-    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID())
+    written, began = domain.XMLDesc(DEFINITION), domain_xml.content(domain.XMLDesc(0)).began
+    disks = domain_xml.fingerprints(domain_xml.content(written).data) if began is None else began
+    definition = domain_xml.digest(domain_xml.canonical(written))
+    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID(), disks)
     domain.setMetadata(ELEMENT, element, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
@@ -396,6 +400,11 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             flags &= ~libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
         there = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
         parameters = {libvirt.VIR_MIGRATE_PARAM_URI: to.data, libvirt.VIR_MIGRATE_PARAM_DEST_XML: there}
+        if call.lines.kind == "QEMU":  # Xen does not know this parameter
+            # Without it, libvirt 10 stores the instance's XML as the definition, and loses an edit for the next start.
+            written = domain.XMLDesc(DEFINITION | MIGRATABLE)
+            unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
+            parameters[libvirt.VIR_MIGRATE_PARAM_PERSIST_XML] = domain_xml.optional_media(unlabelled)
         try:
             domain.migrateToURI3(to.uri, parameters, flags)
         except libvirt.libvirtError as error:

@@ -1,20 +1,51 @@
 """Lists and compares the states of VMs that were read from libvirt. Nothing here calls libvirt."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
-from corolistener.core.protocol.events import Listed, ObservedInstance
+from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Listed, ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.ids import VmName
 
 
-def listing(instances: Iterable[ObservedInstance], definitions: Mapping[VmName, tuple[str, int]]) -> Listed:
-    """Return the event that lists all VMs. `definitions` maps each defined VM to (UUID, generation of its saved memory)."""
-    named = sorted(definitions.items())
-    return Listed(
-        tuple(instances),
-        tuple((name, uuid) for name, (uuid, _) in named),
-        tuple((name, saved) for name, (_, saved) in named if saved),
-    )
+class Announced:
+    """Reports the definitions in libvirt to the core (`observe`), each change once."""
+
+    def __init__(self, observe: Callable[[Event], None]) -> None:
+        self._observe = observe
+        self._texts: dict[VmName, str] = {}
+        self._named: dict[VmName, DefinitionSeen] = {}
+
+    def everything(self, instances: Iterable[ObservedInstance], sights: Mapping[VmName, Inspection]) -> None:
+        """Report all instances and all defined VMs."""
+        named = [seen for name in sorted(sights) if (seen := _definition_of(name, sights[name])).uuid]
+        self._named = {each.name: each for each in named}
+        defined = tuple((each.name, each.uuid) for each in named)
+        saved = tuple((each.name, each.saved) for each in named if each.saved)
+        self._observe(Listed(tuple(instances), defined, saved, tuple(each.written for each in named if each.written)))
+
+    def definition(self, name: VmName, inspected: Inspection | None) -> None:
+        """Report that a VM was defined or undefined, or that its definition or its saved memory image has changed."""
+        seen = _definition_of(name, inspected)
+        if self._named.get(name, DefinitionSeen(name, "")) != seen:
+            self._named.update({name: seen}) if seen.uuid else self._named.pop(name)
+            self._observe(seen)
+
+    def text(self, inspected: Inspection, own: bool) -> None:
+        """Report the text of a new definition. Call this before any other report that refers to the definition.
+
+        The text of a stopped VM is reported only on its origin (`own`), because other nodes have only leftovers.
+        """
+        found = inspected.observed or (inspected.written if own else None)
+        definition = found.vm.definition if found is not None else ""
+        if definition and inspected.text and self._texts.get(inspected.name) != definition:
+            self._texts[inspected.name] = definition
+            self._observe(Defined(inspected.name, definition, inspected.text))
+
+
+def _definition_of(name: VmName, inspected: Inspection | None) -> DefinitionSeen:
+    if inspected is None or not inspected.defined or not inspected.text:
+        return DefinitionSeen(name, "")
+    return DefinitionSeen(name, inspected.uuid, inspected.saved, inspected.written)
 
 
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:

@@ -35,7 +35,7 @@ the last four, need the admin socket.
     panic           reason: stops all decisions about VMs
     recover         ends a panic
     open-ledger     opens the ledger with the data of the current members, even if committed changes may be missing
-    vm-start        vm, and optionally node
+    vm-start        vm, and optionally node, and force: true starts the VM without the data that only its node has
     vm-stop         vm, and force: true stops the VM without a guest shutdown
     vm-move         vm, live (true, false), and optionally `to`
     vm-set          vm, and the values to change: priority, order, together [groups], apart [groups], nodes [ids; empty: any],

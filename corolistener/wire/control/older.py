@@ -34,7 +34,7 @@ ADDED: dict[str, dict[str, Frame]] = {
     },
     "vms": {
         "vms": {
-            **dict.fromkeys(("uuid", "pause", "unmanaged", "unkept", "agent_said", "bound"), ""),
+            **dict.fromkeys(("uuid", "pause", "unmanaged", "unkept", "agent_said", "bound", "advice"), ""),
             "lacks": (),
             "others": (),
         },

@@ -42,7 +42,7 @@ def request_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> OperatorRe
     """Return the operator request in a frame. Raises RequestRefused `bad-request` or `unknown-node` with the reason."""
     match verb:
         case "vm-start":
-            return StartRequest(name_in(args), node_in(args, "node", optional=True))
+            return StartRequest(name_in(args), node_in(args, "node", optional=True), yes_in(args, "force", False))
         case "vm-forget":
             return ForgetRequest(name_in(args))
         case "vm-stop":

@@ -98,6 +98,7 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
         "unkept": status.unkept,
         "agent_said": status.agent_said,
         "bound": status.bound,
+        "advice": status.advice,
         "lacks": [{"node": node, "need": need} for node, need in status.lacks],
         "others": [{"node": node, "uuid": uuid} for node, uuid in status.others],
         "uuid": vm.uuid,

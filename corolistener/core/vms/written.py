@@ -1,0 +1,88 @@
+"""What this node reports about the definitions in its hypervisor, whether their VMs run or not (safety.md, rule 15)."""
+
+from collections.abc import Container, Iterator, Mapping
+from dataclasses import replace
+
+from corolistener.core.ledger.definitions import DefinitionStore
+from corolistener.core.model import needs, origin
+from corolistener.core.model.reports import Report
+from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.model.vm import Key, Vm
+from corolistener.core.vms.instance import Instance
+from corolistener.core.vms.instances import Instances
+from corolistener.ids import NodeId, VmName
+
+
+def described(report: Report, row: Placed | None, me: NodeId) -> Report:
+    """Return the report with this node as the origin of the definition.
+
+    If the other nodes cannot get the definition, and the definition has other disks than the ledger's, the VM needs this node.
+    """
+    known = row.vm.definition if row is not None else ""
+    named = known if report.unmanaged else report.vm.definition or known
+    vm = origin.stamped(report.vm, me, named)
+    if vm is report.vm:
+        return report
+    if row is None or not (report.unkept or report.unmanaged) or needs.own(vm, needs.LOCAL_DISK):
+        return replace(report, vm=vm)
+    older = needs.own(row.vm, needs.NEWEST) or _other_disks(replace(vm, definition=named), row.vm)
+    return replace(report, vm=needs.extended(vm, [needs.NEWEST] if older else []))
+
+
+def _other_disks(vm: Vm, before: Vm) -> bool:
+    now, then = origin.of(vm), origin.of(before)
+    return now is not None and then is not None and now.disks != then.disks
+
+
+def saved(instances: Instances, row: Placed, me: NodeId) -> bool:
+    """Return True if this node has an up-to-date saved memory image of the VM: no node has started the VM since the save."""
+    return row.node == me and instances.saved.get(row.vm.name) == row.generation and not origin.is_elsewhere(row.vm, me)
+
+
+def edited(instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore) -> Iterator[Report]:
+    """Yield a report for each VM of this node that has no instance, and whose definition here is newer than its ledger row."""
+    for name, found in sorted(instances.written.items()) if instances.known else ():
+        row = ledger.row_of(found.vm)
+        if row is None or row.node != me or row.to:
+            continue
+        instance = instances.vms.get(name) or Instance(found.vm)
+        if instance.there:
+            continue
+        if origin.is_at(row.vm, me):
+            report = _newer(found, row, me, store.replicated, store.refused, saved(instances, row, me))
+        elif (not row.on or instance.failing) and _claims(found.vm, row, store.on_disk):
+            report = Report(origin.stamped(replace(row.vm, later=found.vm.later), me, row.vm.definition), None)
+        else:
+            continue
+        if report is not None and (report.let_go or _differs(report.vm, row.vm)):
+            yield report
+
+
+def _claims(here: Vm, row: Placed, stored: Container[Key]) -> bool:
+    """Return whether this node becomes the origin of a definition, although the ledger records no instance on this node.
+
+    That is harmless if the definitions are equal. If an older daemon has recorded the VM's stop, the row has no origin. A
+    definition that the cluster has never stored is then the user's edit.
+    """
+    unseen = not row.on and not origin.recorded(row.vm) and (here.name, here.definition) not in stored
+    return here.definition == row.vm.definition or unseen
+
+
+def _newer(
+    found: Report, row: Placed, me: NodeId, replicated: Container[Key], unkept: Mapping[VmName, str], asleep: bool
+) -> Report | None:
+    """Return the report about a definition on the VM's origin. Return None while a renamed VM's definition is not delivered."""
+    vm = found.vm
+    if (vm.name, vm.definition) not in replicated:
+        if vm.name != row.vm.name:
+            return None
+        vm = replace(vm, definition=row.vm.definition)
+    report = described(replace(found, vm=vm, unkept=unkept.get(vm.name, "")), row, me)
+    unsettled = () if _other_disks(report.vm, row.vm) else needs.own(row.vm, needs.LAST_DISKS)
+    return replace(report, vm=needs.extended(report.vm, [*unsettled, *[needs.SAVED] * asleep]))
+
+
+def _differs(vm: Vm, known: Vm) -> bool:
+    """Compare a VM without an instance to its row. The row also has the CPU of the last instance, which does not count."""
+    same = replace(vm, later=known.later) == known and needs.needs_of(vm) == needs.needs_of(known)
+    return not same or origin.of(vm) != origin.of(known)

@@ -1,0 +1,100 @@
+"""What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety.md, rule 15). Blocks."""
+
+import errno
+import re
+import socket
+from collections.abc import Callable
+
+from corolistener.core.model import origin
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol import commands
+from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm.connections import Domain, Lines
+from corolistener.effects.vm.inspection import DEFINITION, find, saved
+from corolistener.errors import EffectError
+from corolistener.ids import NodeId, VmName
+
+GRAPHICS = re.compile(r"<graphics\b[^>]*\sautoport='no'[^>]*>")
+PORT = re.compile(r"\s(?:port|tlsPort)='([0-9]{1,5})'")
+LISTEN = re.compile(r"\slisten='([^']+)'")
+
+Text = Callable[[VmName, str], bytes]
+
+
+def text_of(domain: Domain) -> bytes:
+    """Return a domain's definition in canonical form."""
+    return domain_xml.canonical(domain.XMLDesc(DEFINITION))
+
+
+def newest(domain: Domain | None, vm: Vm, text: Text, own: bool) -> tuple[bytes, str]:
+    """Return the text that must be defined (empty to keep the present definition), and why the VM must not start, or ''.
+
+    `own` is True on the VM's origin. Raises EffectError if the ledger's definition is needed and missing.
+    """
+    if domain is not None and own:
+        return b"", ""
+    if domain is not None and vm.definition in ("", domain_xml.digest(here := text_of(domain))):
+        return b"", _older_disks(vm, here)
+    try:
+        found = text(vm.name, vm.definition) if vm.definition else b""
+    except (LookupError, OSError) as error:
+        raise EffectError("StartVm", f"its definition {vm.definition[:12]} cannot be read here: {error}") from error
+    if not found:
+        why = f"its definition {vm.definition[:12]} is not here" if vm.definition else "it is not defined here"
+        raise EffectError("StartVm", why)
+    return found, _older_disks(vm, found)
+
+
+def _older_disks(vm: Vm, text: bytes) -> str:
+    """Return why the VM must not start from its stored definition `text`, or ''."""
+    found = origin.of(vm)
+    if found is None or found.disks in ("", domain_xml.fingerprint(domain_xml.content(text.decode()).data)):
+        return ""
+    force = commands.about_vm("start --force", vm.name)
+    return f"it last had other disks, on node {found.node}: define it there, or `{force}` starts it from the older disks"
+
+
+def about_memory(vm: Vm, me: NodeId) -> str:
+    """Return why a VM does not start while this node has saved memory that is not known to be outdated."""
+    use, remove = (commands.virsh(verb, vm.name) for verb in ("start", "managedsave-remove"))
+    if origin.is_elsewhere(vm, me):
+        return f"its memory was saved here, and may be older than its disks: `{remove}` discards it"
+    return f"its memory was saved here: `{use}` continues with it, `{remove}` discards it"
+
+
+def discard(domain: Domain, generation: int) -> str:
+    """Remove the VM's saved memory if it is from before `generation`. Returns the reason, or '' if nothing was removed."""
+    if not 0 < (old := saved(domain)) < generation:
+        return ""
+    domain.managedSaveRemove()
+    return f"the saved memory is from generation {old}, and the VM has been started since then"
+
+
+def discard_memory(lines: Lines, name: VmName, generation: int) -> str:
+    """Like `discard`, for a VM that is given by its name."""
+    with lines.line() as connection:
+        domain = find(connection, name)
+        return "" if domain is None or domain.isActive() else discard(domain, generation)
+
+
+def with_free_ports(xml: str) -> tuple[str, list[str]]:
+    """Let libvirt choose the port of each console whose fixed port is in use here. Returns the XML and these ports."""
+    taken: list[str] = []
+
+    def free(tag: re.Match[str]) -> str:
+        address = found[1] if (found := LISTEN.search(tag[0])) else "127.0.0.1"
+        ports = [port for port in PORT.findall(tag[0]) if _in_use(address, int(port))]
+        taken.extend(ports)
+        return PORT.sub("", tag[0]).replace("autoport='no'", "autoport='yes'") if ports else tag[0]
+
+    return GRAPHICS.sub(free, xml), taken
+
+
+def _in_use(address: str, port: int) -> bool:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((address, port))
+    except (OSError, OverflowError) as error:
+        return isinstance(error, OSError) and error.errno == errno.EADDRINUSE
+    return False

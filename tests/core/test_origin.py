@@ -1,0 +1,88 @@
+"""The origin of a definition: which reports change a row, and what waits for an operator (safety.md, rule 15)."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.ledger.definitions import DefinitionStore
+from corolistener.core.model import needs, origin
+from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.rows import Ledger, Placed, Rows
+from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.placement import holds
+from corolistener.core.placement.planner import plan
+from corolistener.core.recovery.adoption import _as_edited, _reported
+from corolistener.core.vms import written
+from corolistener.core.vms.instances import Instances
+from corolistener.ids import NodeId, VmName
+
+N1, N2, WEB = NodeId(1), NodeId(2), VmName("web")
+
+
+def seen(definition: str, disks: str = "a", *needed: str) -> Vm:
+    """Return the VM as a hypervisor reports it."""
+    return Vm(WEB, 1, definition=definition, uuid="u", later=origin.seen(needs.stored(needed), disks))
+
+
+def row(last: NodeId | None, *needed: str) -> Placed:
+    """Return the row of a stopped VM on N1 whose last instance was on `last`."""
+    vm = seen("old", "a", *needed)
+    return Placed(origin.stamped(vm, last, "old") if last else replace(vm, later=()), N1, 2, on=False)
+
+
+def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> list[Vm]:
+    ledger, instances = Ledger(), Instances(known=True, written={WEB: Report(here, None)})
+    ledger.take(Rows(placed=(placed,)))
+    return [each.vm for each in written.edited(instances, ledger, N1, store or DefinitionStore(replicated={(WEB, "new")}))]
+
+
+def test_an_edit_is_reported_only_by_the_origin_and_only_until_it_is_recorded() -> None:
+    assert edited(row(N2), seen("new")) == edited(row(N1), seen("old")) == []
+    (vm,) = edited(row(N1), seen("new"))
+    assert _as_edited(row(N2), N1, Report(vm, None)) is None, "the report is older than the VM's visit to N2"
+    recorded = _as_edited(row(N1), N1, Report(vm, None))
+    assert recorded is not None
+    assert (recorded.definition, origin.is_at(recorded, N1)) == ("new", True)
+    assert edited(replace(row(N1), vm=recorded), seen("new")) == []
+
+
+def test_a_row_of_an_older_daemon_gets_an_origin_unless_the_definition_here_is_a_former_one() -> None:
+    (vm,) = edited(row(None), seen("new"))
+    assert (vm.definition, origin.is_at(vm, N1)) == ("old", True)
+    assert edited(row(None), seen("former"), DefinitionStore(on_disk={(WEB, "former")})) == []
+
+
+def test_an_older_daemon_that_changes_the_definition_voids_the_origin() -> None:
+    changed = _reported(replace(row(N1), node=N2), N2, Report(Vm(WEB, 1, definition="new"), VmState.RUNNING, 2), True)
+    assert origin.of(changed.vm) is None
+
+
+@pytest.mark.parametrize(("state", "generation"), [(VmState.SUSPENDED, 1), (None, 0)])
+def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | None, generation: int) -> None:
+    report = written.described(Report(seen("former"), state, generation), row(N2), N1)
+    assert _reported(row(N2), N1, report, False) == row(N2)
+
+
+@pytest.mark.parametrize(("disks", "needed"), [("a", ()), ("b", (needs.NEWEST,))])
+def test_a_definition_that_cannot_be_stored_binds_the_vm_if_its_disks_differ(disks: str, needed: tuple[str, ...]) -> None:
+    (vm,) = edited(row(N1), seen("long", disks), DefinitionStore(refused={WEB: "too long"})) or [row(N1).vm]
+    assert (vm.definition, needs.own(vm)) == ("old", needed)
+
+
+def test_the_last_disks_are_settled_only_by_an_edit_of_the_disks() -> None:
+    waiting = row(N1, needs.LAST_DISKS)
+    assert [needs.own(vm) for vm in edited(waiting, seen("new"))] == [(needs.LAST_DISKS,)]
+    assert [needs.own(vm) for vm in edited(waiting, seen("new", "b"))] == [()]
+
+
+def test_an_operator_overrules_a_local_disk_however_long_its_path_is() -> None:
+    vm = replace(row(N1, f"{needs.LOCAL_DISK} /{'x' * 999}", "bridge b").vm, nodes=frozenset({N1}))
+    other = [Capacity(N2, 8, 1)]
+    assert plan(other, [], [vm]).owed[0].refusals[0].subject.startswith(needs.LOCAL_DISK)
+    assert plan(other, [], [holds.overruled(vm)]).placements
+    assert needs.needs_of(holds.overruled(vm)) == {"bridge b"}
+
+
+@pytest.mark.parametrize("text", ["", "{", "7", "[1]", '["1", "old", "a"]', "[" * 50_000])
+def test_an_unreadable_origin_is_unknown(text: str) -> None:
+    assert origin.of(Vm(WEB, 1, definition="old", later=((origin.KEY, text),))) is None
