@@ -220,6 +220,7 @@ class Core(Questions):
         address.configured(s, old.cloud)
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
         s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
+        s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)
         coordinator.configured(s, config.cluster)
 
     def surrender(self) -> list[Action]:

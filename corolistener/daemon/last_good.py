@@ -26,7 +26,7 @@ def keep(settings: Settings, path: str | None) -> None:
     """Save `settings`, which were read from the file `path`, as the last valid settings. Raises OSError."""
     directory = Path(settings.paths.state)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    content = msgspec.json.encode({"from": path or PATH, "settings": settings})
+    content = msgspec.json.encode({"from": path or PATH, "settings": settings}, enc_hook=str)  # for agent_facts.Unset
     file = Path(directory, NAME)
     if file.is_file() and file.read_bytes() == content:
         return

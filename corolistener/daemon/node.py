@@ -76,6 +76,7 @@ class Node:
         self.answered: Callable[[Answer], None] = lambda answer: None
         self.stepped: StepCallbacks = []
         """Callbacks that run after the core has handled events. They must not change the core."""
+        self._listed = cluster.nodes
         self.left = asyncio.Event()
         self.started_ms = now()
         self._timer: asyncio.TimerHandle | None = None
@@ -269,8 +270,20 @@ class Node:
         if self.pump.broken is not None and not self._told_broken:
             self._told_broken = True
             self._report(self.pump.broken)
+        self._follow_nodelist()
         for callback in self.stepped:
             callback()
+
+    def _follow_nodelist(self) -> None:
+        """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
+        own = self.core.files().own
+        if own.nodes is self._listed:
+            return
+        self._listed = own.nodes
+        self.vms.configure(self.settings, own)
+        if self.vms.config() != self.config.vms:
+            self.pump.deadlines_ms = self._deadlines_ms()
+            self._configure(own)
 
     def step(self) -> bool:
         """Run a step of the core, and return True if the step ran.

@@ -184,7 +184,8 @@ def written(here: Path, text: str = "") -> str:
 
 
 def test_the_last_good_settings_are_used_and_what_is_wrong_is_told(here: Path) -> None:
-    path = written(here, "[fencing]\ngrace_ms = 1234\n")
+    agent = '[[fencing.agent]]\nnodes = [2]\nprogram = "/bin/true"\noptions = { verbose = false }\n'
+    path = written(here, f"[fencing]\ngrace_ms = 1234\n{agent}")
     good = settings.load(path)
     last_good.keep(good, path)
     written(here, "[fencing]\ngrace_ms = twelve\n")

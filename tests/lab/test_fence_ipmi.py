@@ -1,0 +1,104 @@
+"""Debian's real fence agents against ipmi_sim (lab.bmc), and what `check`, `fence --test` and `node edit` say about agents."""
+
+import shutil
+import signal
+from collections.abc import Iterator
+
+import pytest
+
+from lab import bmc
+from lab.agents import agent
+from lab.node import Node
+from lab.stories import noted, status
+from lab.vm_stories import Vms, vms
+from lab.waiting import wait_for
+
+A, B = 9001, 9002
+FLAGS = {"use_sudo": False, "ipmitool_path": "/usr/bin/ipmitool", "sudo_path": "/bin/false"}
+"""The agent fails if it takes `use_sudo` for switched on."""
+
+
+@pytest.fixture
+def made(machine_can: None) -> Iterator[Vms]:
+    if reason := bmc.cannot():
+        pytest.skip(reason)
+    with vms(fencing={"agent": None}) as made:
+        yield made
+
+
+def configure(made: Vms, node: Node, fences: list[int], *agents: dict[str, object]) -> None:
+    """Give one node these agents, and wait until every node knows which nodes it can fence."""
+    before = node.log_text().count(" settings ")
+    node.write_settings(**_with(made, list(agents)))
+    node.send("daemon", signal.SIGHUP)
+    wait_for(lambda: node.log_text().count(" settings ") > before, "the settings are read")
+
+    def told(other: Node) -> bool:
+        return [row["fences"] for row in status(other).get("nodes", ()) if row["id"] == node.nodeid] == [fences]
+
+    wait_for(lambda: all(map(told, made.on)), "every node knows")
+
+
+def test_a_node_with_two_power_supplies_is_off_only_when_both_are(made: Vms) -> None:
+    n1, n2, n3 = made.cluster.nodes
+    bmc.start(n1, n3, (A, B))
+    second = bmc.agent(3, B, {"password": "wrong"}, group="psu", then="off")
+    configure(made, n1, [3], bmc.agent(3, A, FLAGS, group="psu", then="off"), second)
+    made.start("web", n3)
+    n3.cut()
+    wait_for(lambda: noted(n1, "fence-agent-failed", node=3), "the second supply stays on")
+    assert (bmc.is_on(n1, A), bmc.is_on(n1, B), n3.on, made.proofs(n3)) == (False, True, True, set())
+    n1.write_settings(**_with(made, [bmc.agent(3, port, FLAGS, group="psu", then="off") for port in (A, B)]))
+    n1.send("daemon", signal.SIGHUP)
+    made.runs_on("web", n1, n2)
+    assert (bmc.is_on(n1, B), n3.on, made.proofs(n3)) == (False, False, {"agent"})
+
+
+def test_what_the_test_of_real_agents_finds(made: Vms) -> None:
+    n1, _, n3 = made.cluster.nodes
+    bmc.start(n1, n3, (A, B))
+
+    def tested(table: dict[str, object]) -> tuple[int, str]:
+        n1.write_settings(**_with(made, [table]))
+        done = n1.cli("fence", "--test", "3", check=False)
+        return done.returncode, done.stdout + done.stderr
+
+    for off in (False, 0, "no"):
+        code, said = tested(bmc.agent(3, A, {**FLAGS, "use_sudo": off}))
+        assert (code, said.splitlines()[0]) == (0, f"{bmc.AGENT}: node 3 is on")
+    assert tested(bmc.agent(3, A, {**FLAGS, "use_sudo": True}))[0] == 1
+    n1.path(f"{bmc.PLACE}/{B}.on").unlink()
+    code, said = tested(bmc.agent(3, B))
+    assert code == 1
+    assert "node 3 runs, but an agent reports it as off" in said
+    shutil.copy("/usr/sbin/fence_scsi", n1.path(f"{bmc.PLACE}/renamed"))
+    for program in ("fence_scsi", "fence_heuristics_ping", f"{bmc.PLACE}/renamed"):
+        code, said = tested({"nodes": [3], "program": program})
+        assert code == 1
+        assert "does not cut the power" in said
+
+
+def test_a_node_that_only_has_an_agent_for_itself_and_is_renamed(made: Vms) -> None:
+    n1, n2, n3 = made.cluster.nodes
+    configure(made, n3, [], agent("n3"))
+    for command in (("check",), ("fence", "--test", "n3")):
+        done = n3.cli(*command, check=False)
+        assert done.returncode == 1
+        assert "no other member" in done.stdout + done.stderr
+    configure(made, n2, [3], agent("n3"))
+    assert "not every master can fence node 3" in n3.cli("fence", "--test", "n3").stderr
+    assert "not every master can fence n3: add its [[fencing.agent]] on node 1" in n1.cli("check", check=False).stdout
+    refused = n1.cli("node", "edit", "3", "--name", "third", check=False)
+    assert refused.returncode == 1
+    assert "depend on its name 'n3' in the settings of node 2, 3" in refused.stderr
+    by_id = agent(3, options={"plug": "{node}"})
+    configure(made, n3, [1], by_id, agent(1))
+    configure(made, n2, [1, 3], by_id, agent(1))
+    configure(made, n1, [], agent("third"))
+    n1.cli("node", "edit", "3", "--name", "third")
+    wait_for(lambda: status(n2)["nodes"][0]["fences"] == [3], "the table for the new name applies without a reload")
+
+
+def _with(made: Vms, agents: list[dict[str, object]]) -> dict[str, dict[str, object]]:
+    settings = made.cluster.settings
+    return {**settings, "fencing": {**settings["fencing"], "agent": agents}}
