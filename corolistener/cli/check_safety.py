@@ -11,6 +11,7 @@ from shlex import quote
 import corolistener
 from corolistener.cli.check_vms import HOOK
 from corolistener.cli.findings import ERROR, OK, WARNING
+from corolistener.cli.ownership import QEMU_CONF
 from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 from corolistener.daemon.settings import Settings
@@ -18,7 +19,7 @@ from corolistener.effects import places, trust
 from corolistener.effects.keys import AUTHKEY
 from corolistener.errors import ConfigError
 
-QEMU_CONF, PKI, PKI_MIGRATE = "/etc/libvirt/qemu.conf", "/etc/pki/qemu", "/etc/pki/libvirt-migrate"
+PKI, PKI_MIGRATE = "/etc/pki/qemu", "/etc/pki/libvirt-migrate"
 CERTIFICATES = ("ca-cert.pem", "server-cert.pem", "server-key.pem", "client-cert.pem", "client-key.pem")
 CERTIFICATE_DIR = re.compile(r'\s*(migrate|default)_tls_x509_cert_dir\s*=\s*"([^"]+)"')
 Said = tuple[str, str, str, str]

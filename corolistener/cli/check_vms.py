@@ -34,6 +34,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _libvirt, found.settings.vms.uri, grave=True),
         *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
         Check("vms", _hook, "the directory of libvirt's hooks"),
+        Check("vms", ownership.check, ownership.QEMU_CONF),
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
         Check("vms", check_fencing.watchdog, "the watchdog's driver"),

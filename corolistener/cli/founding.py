@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli import ask, check, hooks, ports, render, tls, waiting
+from corolistener.cli import ask, check, hooks, ownership, ports, render, tls, waiting
 from corolistener.cli.findings import ERROR, WARNING
 from corolistener.cli.verbs import Parser, complain
 from corolistener.cli.waiting import Seen
@@ -177,6 +177,7 @@ def vms_plan() -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
+        f"write dynamic_ownership = 0 into {ownership.QEMU_CONF} if VMs share files; {ownership.OWNER}",
         f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
     ]
 
@@ -222,6 +223,7 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         if corosync:
             ports.refuse_taken(found, corosync_conf(args))
         new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
+        new_setting = ownership.turn_off(found)
         opened = tls.provide(found, key_paths(found), corosync_conf(args))
         if units.systemd():
             for line in units.install(shipped_files):
@@ -234,13 +236,13 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
     if units.systemd() and found.vms.uri is not None:
-        _after_vms(new_hook and not opened)
+        _after_vms((new_hook or new_setting) and not opened)
 
 
 def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
-    """Return the files that the setup may write besides the configuration: libvirt's hook, the units and the certificates."""
+    """Return the files that the setup may write besides the configuration: libvirt's files, units and certificates."""
     certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
-    return [Path(hooks.DIRECTORY, hooks.PLACE), *shipped_files, *certificate_files]
+    return [Path(hooks.DIRECTORY, hooks.PLACE), Path(ownership.QEMU_CONF), *shipped_files, *certificate_files]
 
 
 def _roll_back(
@@ -270,10 +272,10 @@ def _restart(conf: Path, which: Sequence[str]) -> None:
         raise
 
 
-def _after_vms(new_hook: bool) -> None:
-    if new_hook:
+def _after_vms(changed: bool) -> None:
+    if changed:
         units.restart_running("libvirtd", "virtqemud")
-        print("restarted libvirt, so that it finds its hook; VMs keep running")
+        print("restarted libvirt, so that it finds its hook and settings; VMs keep running")
     if units.disable("libvirt-guests"):
         print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")
 
