@@ -72,8 +72,8 @@ def _test(config: str | None, node: str) -> int:
     here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
     off = any(each.ok and each.words == "off" for each in asked)
     findings = list(check_fencing.tested(check_fencing.listed(settings), node_id, here, off))
-    for each in findings:
-        complain(each.text)
+    for finding in findings:
+        complain(finding.text)
     return int(any(each.level == ERROR for each in findings) or not all(each.ok for each in asked))
 
 

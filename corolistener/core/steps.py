@@ -46,6 +46,7 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     service_limits.believed(s)
     ability.proceed(s, now)
     mastership.act(s, now)
+    watchdog.switch(s)  # before any duty or VM is started, because both wait for the watchdog
     mastership.forget(s, now)
     delegation.proceed(s, now)
     mastership.fulfil(s, now)
@@ -85,7 +86,8 @@ def _vms(s: State, now: Instant) -> Deadlines:
     """
     reconciler.reconcile(s, now)
     watchdog.feed(s, now)
-    reconciler.say(s, now)
+    if not watchdog.hides_instances(s):
+        reconciler.say(s, now)
     return reconciler.deadline(s)
 
 

@@ -466,8 +466,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "watchdog": Entry(
         INFO,
-        "The state of the watchdog has changed.",
-        fields=("mode", "identity", "timeout_ms", "asked_ms", "adopted", "kept", "stoppable", "unused"),
+        "The state of the watchdog has changed. It is stopped while the node is idle: not master, and without VMs.",
+        fields=("mode", "identity", "timeout_ms", "asked_ms", "adopted", "kept", "stoppable", "unused", "idle"),
     ),
     "watchdog-missing": Entry(
         ERROR,

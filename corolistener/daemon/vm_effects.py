@@ -12,10 +12,11 @@ from corolistener.core.model.config import Cluster, EvictionPolicy, OnShutdown, 
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import EditVm, KeepDefinitions, ReadDefinition, Record, TicketedAction
+from corolistener.core.protocol.actions import EditVm, FeedWatchdog, KeepDefinitions, ReadDefinition, Record, TicketedAction
 from corolistener.core.protocol.events import Event, Outcome, WatchdogArmed
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.daemon.effects import Perform
 from corolistener.daemon.guarded import Guarded
 from corolistener.daemon.links import linked
@@ -114,8 +115,27 @@ class VmEffects:
 
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
-        found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self.watchdog.perform}
+        found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self._watch}
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
+
+    async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
+        """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
+        if not isinstance(action, SwitchWatchdog):
+            return await self.watchdog.perform(action)
+        try:
+            outcome = await self.watchdog.perform(action)
+        except EffectError as error:
+            if action.on and self.settings.fencing.watchdog == "required":
+                self._bar(error)
+            raise
+        if outcome.facts:
+            self._log.say("watchdog", **dict(outcome.facts))
+        return outcome
+
+    def _bar(self, error: EffectError) -> None:
+        self._barred = True
+        self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
+        self._measured(None)
 
     def storing(self, ledger: Perform) -> Perform:
         """Return the effect for the `store` lane. The ledger and VM definitions share this lane, so their writes stay in
@@ -160,8 +180,7 @@ class VmEffects:
             if self.weak:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
-            self._barred = True
-            self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
+            self._bar(error)
         if self.hypervisor is not None:
             await self.hypervisor.open()
         return [listed, WatchdogArmed(timeout_ms)]

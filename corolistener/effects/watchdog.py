@@ -1,8 +1,8 @@
 """The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
 
-- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog, because the other nodes rely on this node
-  being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a restart), the watchdog
-  keeps running.
+- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog or SwitchWatchdog, because the other nodes
+  rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a
+  restart), the watchdog keeps running.
 - Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
   controls the VMs. So systemd holds the descriptor during a restart, and the new process takes over the descriptor without
   feeding the device.
@@ -14,6 +14,7 @@
 import asyncio
 import contextlib
 import os
+import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -21,8 +22,9 @@ from enum import Enum
 from functools import partial
 from typing import Protocol, TypeVar
 
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.errors import EffectError
 
 T = TypeVar("T")
@@ -30,6 +32,8 @@ Facts = tuple[tuple[str, str], ...]
 PRIORITY = 1
 """Real-time priority of the watchdog thread, the same as for the event loop. At normal priority, feeds would be late when VMs
 keep every processor busy."""
+REOPEN_S = (0.01, 0.1, 1.0)
+"""The pauses between the attempts to arm a stopped watchdog. The device is busy until systemd has closed its descriptor."""
 
 
 class Mode(Enum):
@@ -105,19 +109,20 @@ class Watchdog:
         self._thread = ThreadPoolExecutor(1, "watchdog", _go_before_others)
         self._feeding: Future[None] | None = None
         self._taken: Taken | None = None
+        self._resting: Taken | None = None
         self.found: Facts = ()
 
     async def open(self) -> int:
         """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
 
         An armed watchdog is taken over regardless of the configured mode, because the other nodes rely on this watchdog. Only
-        DisarmWatchdog may stop it. Raises EffectError if a watchdog is required and there is none.
+        the core may stop it. Raises EffectError if a watchdog is required and there is none.
         """
         if self._mode is Mode.OFF and self._kept is None:
             self.found = (("mode", "off"),)
             return 0
         try:
-            taken = await self._in_thread(self._take)
+            taken = await self._in_thread(partial(self._take, self._kept, self._timeout_ms))
         except EffectError as error:
             if self._mode is Mode.REQUIRED:
                 raise
@@ -129,12 +134,15 @@ class Watchdog:
         """Stop the thread. The device stays armed and open, because closing the last descriptor would feed the device."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    async def perform(self, action: FeedWatchdog | DisarmWatchdog) -> Outcome:
+    async def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
         """Carry out one action of lane `watchdog`. Raises EffectError with the device's error."""
         match action:
             case FeedWatchdog():
                 await self._feed()
                 return Outcome(Result.DONE)
+            case SwitchWatchdog(on=on):
+                changed = await self._in_thread(self._wake if on else self._rest)
+                return Outcome(Result.DONE, facts=(("idle", _word(not on)),) if changed else ())
             case DisarmWatchdog():
                 if self._taken is None:
                     return Outcome(Result.DONE, facts=(("armed", "no"),))
@@ -142,6 +150,8 @@ class Watchdog:
                 return Outcome(Result.DONE, facts=(("stopped", "yes"),))
 
     async def _feed(self) -> None:
+        if self._resting is not None:
+            return
         if self._taken is None:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
         if self._feeding is not None and not self._feeding.done():
@@ -154,8 +164,33 @@ class Watchdog:
 
     # -- from here on, everything runs in the thread
 
-    def _take(self) -> Taken:
-        taken = self._device.take(self._kept, self._timeout_ms)
+    def _rest(self) -> bool:
+        """Disarm the watchdog if that is possible, and return whether it was disarmed. Otherwise it is fed as before."""
+        if (taken := self._taken) is None or not taken.stoppable:
+            return False
+        self._disarm(taken)
+        self._resting = taken
+        return True
+
+    def _wake(self) -> bool:
+        """Arm the watchdog with the timeout that the other nodes know, and return whether it was stopped before."""
+        if self._resting is None:
+            return False
+        promised_ms = self._resting.timeout_ms
+        for pause_s in REOPEN_S:
+            with contextlib.suppress(EffectError):
+                self._take(None, promised_ms)
+                break
+            time.sleep(pause_s)
+        taken = self._taken or self._take(None, promised_ms)
+        if taken.timeout_ms > promised_ms:
+            self._disarm(taken)
+            raise EffectError("watchdog", f"{taken.identity} now has a timeout of {taken.timeout_ms} ms, not {promised_ms} ms")
+        self._resting = None
+        return True
+
+    def _take(self, descriptor: int | None, timeout_ms: int) -> Taken:
+        taken = self._device.take(descriptor, timeout_ms)
         if taken.timeout_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
             self._device.stop()
             self._device.release()

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
     CancelFence,
-    DisarmWatchdog,
     DropAddress,
     EditVm,
     KillService,
@@ -29,6 +28,7 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.service_actions import BackgroundAction, FollowDatabase
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 

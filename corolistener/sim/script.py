@@ -42,7 +42,7 @@ HIDDEN = {
     NoteCode.STORED,
     *HIDDEN_OF_VMS,
 }
-SILENT = {"ReadConfig", "AnnounceAddress", "Record", "FeedWatchdog"}
+SILENT = {"ReadConfig", "AnnounceAddress", "Record", "FeedWatchdog", "SwitchWatchdog"}
 TOGETHER_MS, SETTLE_MS = 100, 60_000
 
 

@@ -47,7 +47,8 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
     mine = s.instances
     if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
         return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
-    if vm_world.options.watchdog_ms and not (vm_world.nodes[node].watchdog.armed and s.watchdog.timeout_ms):
+    busy = s.role.acting or s.replica.ledger.at.get(node)
+    if vm_world.options.watchdog_ms and not (s.watchdog.timeout_ms and (vm_world.nodes[node].watchdog.armed or not busy)):
         return f"node {node}: its watchdog is not armed"
     return None
 

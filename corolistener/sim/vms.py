@@ -16,7 +16,6 @@ from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
     CancelFence,
-    DisarmWatchdog,
     EditVm,
     FeedWatchdog,
     Fence,
@@ -42,6 +41,7 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import settings, vm_changes
@@ -231,11 +231,8 @@ class VmWorld:
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
             case CancelFence():
                 world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
-            case FeedWatchdog():
-                node.watchdog.feed()
-                world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
-            case DisarmWatchdog():
-                node.watchdog.disarm()
+            case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
+                node.watchdog.perform(action)
                 world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
             case _:
                 pass

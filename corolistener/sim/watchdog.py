@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.sim.heap import Heap
 
 
@@ -29,6 +31,16 @@ class Watchdog:
             self.armed_at = self.heap.now
             self._feed()
         return self.timeout_ms
+
+    def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> None:
+        """Carry out an action of the lane `watchdog`."""
+        match action:
+            case FeedWatchdog():
+                self.feed()
+            case SwitchWatchdog(on=True):
+                self.open()
+            case _:
+                self.disarm()
 
     def feed(self) -> None:
         if self.armed:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import check, check_ring, check_vms
+from corolistener.cli import check, check_fencing, check_ring, check_vms
 from corolistener.cli.findings import Finding, Found, Ring
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.coroconf.facts import read_facts
@@ -318,3 +318,49 @@ def test_a_line_of_a_finding() -> None:
     assert str(Finding("error", "key", "none", "/k")) == "error    key: /k: none"
     assert str(Finding("ok", "a", "b")) == "ok       a: b"
     assert str(Finding("warning", "a", "b", "/f", 3)) == "warning  a: /f:3: b"
+
+
+def fencing(monkeypatch: pytest.MonkeyPatch, *fences: list[int] | None, watchdog_ms: int = 0) -> None:
+    """Let the daemon report whom the nodes 2, 4 and 8 can fence."""
+    rows = [{"id": node, "fences": each, "watchdog_ms": watchdog_ms} for node, each in zip((2, 4, 8), fences, strict=True)]
+    monkeypatch.setattr(check_fencing, "listed", lambda settings: rows)
+
+
+@pytest.mark.parametrize(
+    ("fences", "watchdog_ms", "own", "told"),
+    [
+        (([4, 8], [2, 8], [2, 4]), 0, 2, []),
+        (([4, 8], [8], [2, 4]), 0, 2, ["warning not every master can fence a"]),
+        (([4, 8], [8], [4]), 0, 4, ["error no other member can fence a"]),
+        (([4, 8], [8], [4]), 10_000, 2, ["error no other member can fence a"]),
+        (([4, 8], [8], [4]), 10_000, 4, ["warning no other member can fence a"]),
+        (([4, 8], [8], None), 0, 2, ["warning no other member can fence a"]),
+        ((None, None, None), 0, 2, ["warning it is unknown whether another node can fence a"]),
+    ],
+)
+def test_whether_another_node_can_fence_this_one(
+    monkeypatch: pytest.MonkeyPatch, fences: tuple[list[int] | None, ...], watchdog_ms: int, own: int, told: list[str]
+) -> None:
+    fencing(monkeypatch, *fences, watchdog_ms=watchdog_ms)
+    findings = check_fencing.coverage(found(Settings(agents=(Agent((own,), "/bin/true"),))))
+    assert [f"{each.level} {each.text.partition(':')[0]}" for each in findings] == told
+
+
+@pytest.mark.parametrize(
+    ("agent", "told"),
+    [
+        (Agent((4,), "/usr/sbin/fence_scsi"), ["error"]),
+        (Agent((4,), "/bin/true", group="psu"), ["error"]),
+        (Agent((4,), "/bin/true", (("missing_as_off", "1"),)), ["warning"]),
+        (Agent((4,), "/bin/true", (("missing_as_off", "0"),)), []),
+    ],
+)
+def test_agents_that_prove_nothing(agent: Agent, told: list[str]) -> None:
+    assert levels(check_fencing.levels(found(Settings(agents=(agent,))))) == told
+
+
+@pytest.mark.parametrize(("mode", "level"), [("automatic", "warning"), ("required", "error")])
+def test_a_watchdog_that_the_daemon_has_refused(monkeypatch: pytest.MonkeyPatch, mode: str, level: str) -> None:
+    fencing(monkeypatch, [], [], [])
+    [finding] = check_fencing.watchdog(found(vms("test:///default", watchdog=mode)))
+    assert (finding.level, finding.text.partition(":")[0]) == (level, "the watchdog is not used")

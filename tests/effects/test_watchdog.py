@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.core.protocol.events import Result
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.effects.watchdog import Mode, Taken, Watchdog
 from corolistener.effects.watchdog_device import DeviceFile
 from corolistener.errors import EffectError
@@ -18,6 +19,7 @@ from corolistener.ids import Ticket
 
 LIMIT_S = 60
 FEED, DISARM = FeedWatchdog(Ticket(1), None), DisarmWatchdog(Ticket(2))
+REST, WAKE = SwitchWatchdog(Ticket(3), False), SwitchWatchdog(Ticket(4), True)
 
 
 class Drawn:
@@ -98,6 +100,35 @@ def test_a_descriptor_that_was_kept_is_adopted_in_every_mode_and_not_fed(mode: M
 
     asyncio.run(story())
     assert device.done == ["adopt"]
+
+
+@pytest.mark.parametrize(("stoppable", "between"), [(True, ["forget", "stop", "release", "arm", "keep 7"]), (False, ["feed"])])
+def test_it_rests_if_it_can_be_stopped(stoppable: bool, between: list[str]) -> None:
+    device = Drawn(stoppable=stoppable)
+
+    async def story() -> None:
+        dog = Watchdog(Mode.REQUIRED, device, 10_000, keep=told(device, "keep"), forget=told(device, "forget"))
+        await dog.open()
+        for action in (REST, FEED, WAKE, WAKE, FEED):
+            assert (await dog.perform(action)).result is Result.DONE
+
+    asyncio.run(story())
+    assert device.done == ["arm", "keep 7", *between, "feed"]
+
+
+def test_it_does_not_wake_with_a_longer_timeout_than_was_announced() -> None:
+    device = Drawn(3000)
+
+    async def story() -> None:
+        dog = Watchdog(Mode.REQUIRED, device, 10_000)
+        await dog.open()
+        await dog.perform(REST)
+        device._timeout_ms = 4000
+        with pytest.raises(EffectError, match="4000 ms, not 3000 ms"):
+            await dog.perform(WAKE)
+
+    asyncio.run(story())
+    assert device.done == ["arm", "stop", "release"] * 2
 
 
 def test_close_leaves_it_ticking() -> None:

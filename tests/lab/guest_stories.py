@@ -12,9 +12,10 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.effects.watchdog import Mode, Watchdog
-from corolistener.effects.watchdog_device import DeviceFile
+from corolistener.effects.watchdog_device import DeviceFile, objection
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket
 
@@ -199,8 +200,25 @@ async def rearmed() -> None:
         tell(timeout_ms=await watchdog(3000).open())
         os.kill(os.getpid(), signal.SIGKILL)
 
+    tell(objection=objection("/dev/watchdog"))
     tell(ended=child(first))
     tell(ended=child(second), state=state())
+    await asyncio.sleep(LONG_S)
+
+
+async def idle() -> None:
+    """A process dies while its watchdog rests. The next one rests, wakes and dies."""
+
+    async def life(*switches: bool) -> None:
+        dog = watchdog(3000)
+        await dog.open()
+        for on in switches:
+            await dog.perform(SwitchWatchdog(Ticket(4), on))
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    tell(ended=child(lambda: life(False)), state=state())
+    await asyncio.sleep(4)
+    tell(ended=child(lambda: life(False, True)), state=state())
     await asyncio.sleep(LONG_S)
 
 
@@ -208,9 +226,11 @@ async def ipmi() -> None:
     """IPMI's driver, loaded with a pretimeout that would end the machine after one second. Then as `adopted` and `rearmed`."""
     parameters = Path("/sys/module/ipmi_watchdog/parameters")
     write(parameters / "action", "none")
+    tell(objection=objection("/dev/watchdog"))
     harmless = watchdog(4000, Mode.AUTOMATIC)
     tell(timeout_ms=await harmless.open(), unused=dict(harmless.found)["unused"])
     write(parameters / "action", "reset")
+    tell(objection=objection("/dev/watchdog"))
     dog = watchdog(4000)
     tell(opened=await dog.open(), **dict(dog.found))
     tell(pretimeout=read(parameters / "pretimeout"))
@@ -227,7 +247,7 @@ async def ipmi() -> None:
         await asyncio.sleep(EVERY_S)
 
 
-STORIES = {each.__name__: each for each in (fed, killed, adopted, nowayout, rearmed, ipmi)}
+STORIES = {each.__name__: each for each in (fed, killed, adopted, nowayout, rearmed, idle, ipmi)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

@@ -11,7 +11,8 @@ import signal
 from pathlib import Path
 
 from corolistener.core.model.config import NodeEntry
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog
 from corolistener.daemon.notes import Log
 from corolistener.daemon.restart_job import restart_job
 from corolistener.daemon.sdnotify import Notifier, take_kept

@@ -14,7 +14,8 @@ from lab.waiting import stays, wait_for
 # Arms and feeds the watchdog as the daemon does. On SIGTERM it disarms the watchdog first, as after a graceful leave.
 PROGRAM = """
 import asyncio, signal, sys
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog
+from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.effects.watchdog import Mode, Watchdog
 from corolistener.ids import Ticket
 from lab.dog import DogLine

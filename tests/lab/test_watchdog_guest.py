@@ -70,7 +70,13 @@ def test_the_death_of_the_process_disarms_nothing() -> None:
 def test_a_clean_disarm_does_not_let_the_next_death_stop_the_watchdog() -> None:
     """The kernel remembers the magic character of a stopped watchdog, even after the device was closed."""
     told = guest.play("rearmed")
-    in_order(told, r"disarmed=yes", r"timeout_ms=3000", r"ended=-9 state=active")
+    in_order(told, r"objection=$", r"disarmed=yes", r"timeout_ms=3000", r"ended=-9 state=active")
+    assert told.bitten, told
+
+
+def test_a_death_resets_the_machine_only_after_the_rest_is_over() -> None:
+    told = guest.play("idle")
+    in_order(told, r"ended=-9 state=inactive", r"ended=-9 state=active")
     assert told.bitten, told
 
 
@@ -80,7 +86,9 @@ def test_the_watchdog_of_ipmi() -> None:
     again = r"timeout_ms=3000 adopted=yes"
     in_order(
         told,
+        r"objection=.*action=none",
         r"timeout_ms=0 unused=.*action=none",
+        r"objection=$",
         r"opened=4000 .*identity=IPMI .*stoppable=yes",
         r"pretimeout=0",
         r"fed_s=5 ",

@@ -243,6 +243,8 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
     for duty in s.duties.all():
+        if s.watchdog.resting and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
+            continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
         late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
         if again or late or duty.due(wanted[duty.name], now):

@@ -23,6 +23,7 @@ from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import Policy
 from corolistener.core.protocol.service_actions import BackgroundAction
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
@@ -340,13 +341,6 @@ class FeedWatchdog:
 
 
 @dataclass(frozen=True, slots=True)
-class DisarmWatchdog:
-    """Disarm the watchdog permanently. Lane `watchdog`."""
-
-    ticket: Ticket
-
-
-@dataclass(frozen=True, slots=True)
 class Answer:
     """Report progress (`done` False) or the result of `request` to the operator. `code` is stable; "ok" means success."""
 
@@ -397,5 +391,6 @@ TicketedAction = (
     | StartCorosync
     | FeedWatchdog
     | DisarmWatchdog
+    | SwitchWatchdog
 )
 Action = TicketedAction | Multicast | Answer | Leave | Note

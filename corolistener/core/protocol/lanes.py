@@ -5,7 +5,6 @@ from typing import Literal, assert_never
 from corolistener.core.protocol.actions import (
     AnnounceAddress,
     CancelFence,
-    DisarmWatchdog,
     DropAddress,
     EditVm,
     FeedWatchdog,
@@ -37,6 +36,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.corosync_actions import MendConfig, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 
 LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
 """Kinds of lanes. One effect carries out all actions of a kind."""
@@ -59,7 +59,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "vm"
         case Fence() | CancelFence():
             return "fence"
-        case FeedWatchdog() | DisarmWatchdog():
+        case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
             return "watchdog"
         case KillNode() | TellExpected() | StopCorosync() | StartCorosync():
             return "corosync"

@@ -22,6 +22,11 @@ class Watchdog:
     declared_off: bool = False
     """True if this node has announced that it will disarm its watchdog."""
     disarming: bool = False
+    resting: bool = False
+    """True if the watchdog may be stopped because this node was idle, although the other nodes rely on its timeout."""
+    switching: Ticket | None = None
+    waking: bool = False
+    """True if the action `switching` arms the watchdog, False if it stops the watchdog."""
 
 
 @dataclass(slots=True)

@@ -112,6 +112,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         instances.held = True
     elif ready:
         instances.held, s.instances.taken_in = False, True
+    ready = ready and not s.watchdog.resting
     here = (
         s.group.epoch,
         s.group.settled,
@@ -137,7 +138,7 @@ class Conditions:
 
     - `may_run`: True if this node has a lease.
     - `upto`: the committed ledger index.
-    - `ready`: True if this node is admitted.
+    - `ready`: True if this node is admitted, and its watchdog does not rest.
     - `mine`: the VMs that are placed on this node.
     - `ending`: True if this leaving node must shut down its VMs (see `stopping`).
     - `worthless`: True if other nodes may have started this node's VMs (see `abandoned`).

@@ -56,6 +56,8 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     if row.to:
         arriving = row.to == s.me and row.live
         return "" if arriving else f"{name} is on its way from node {row.node} to node {row.to}"
+    if row.node == s.me and s.watchdog.resting:
+        return "the watchdog of this node is not armed yet"
     return "" if row.node == s.me else f"{name} belongs on node {row.node}"
 
 

@@ -2,10 +2,13 @@
 
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, Until
-from corolistener.core.protocol.events import Outcome
+from corolistener.core.model.levels import PAUSED_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import FeedWatchdog, Until
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
+from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.core.vms import unlisted
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -30,9 +33,46 @@ def feed(s: VmsScope, now: Instant) -> None:
 
 
 def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record that the watchdog feed has finished. A failed feed is not retried, because the next feed follows soon."""
-    s.watchdog.feeding = None
-    return True
+    """Record that an action of the watchdog has finished. A failed feed is not retried, because the next feed follows soon."""
+    dog = s.watchdog
+    if ticket != dog.switching:
+        dog.feeding = None
+        return True
+    dog.switching = None
+    if dog.waking and outcome.result is Result.DONE:
+        dog.resting = False
+    elif dog.waking and outcome.result is Result.FAILED:
+        armed(s, 0)
+    return outcome.result is Result.DONE
+
+
+def switch(s: VmsScope) -> None:
+    """Stop the watchdog while this node is idle, and arm it again when the node has work. Both need no message.
+
+    The proof `watchdog` stays true, because the node begins no work while `resting` is set. If the device cannot be armed
+    again, the work waits until the ledger has committed that this node has no watchdog.
+    """
+    dog = s.watchdog
+    if not dog.timeout_ms:
+        dog.resting = dog.resting and not admission.known(s, replication.committed(s))
+        return
+    if dog.switching is not None or dog.disarming:
+        return
+    if _relied_on(s) if dog.resting else s.mode is Mode.RUNNING and s.instances.known and not _relied_on(s):
+        dog.waking, dog.resting, dog.switching = dog.resting, True, s.out.ticket(Owner.WATCHDOG)
+        s.out.do(SwitchWatchdog(dog.switching, dog.waking))
+
+
+def _relied_on(s: VmsScope) -> bool:
+    """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
+    duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
+    older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
+    return duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any
+
+
+def hides_instances(s: VmsScope) -> bool:
+    """Return True if this node must not report its instances yet. The master would adopt them, and rely on the watchdog."""
+    return s.watchdog.resting and s.instances.any
 
 
 def suspended(s: VmsScope) -> bool:
