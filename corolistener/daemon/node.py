@@ -271,6 +271,9 @@ class Node:
             self._told_broken = True
             self._report(self.pump.broken)
         self._follow_nodelist()
+        while self.pump.errors:
+            place, trace = self.pump.errors.pop(0)
+            self.log.say("bug", action=place, trace=trace)
         for callback in self.stepped:
             callback()
 

@@ -4,7 +4,6 @@ The driver (the daemon's event loop, or the simulator) posts events and calls `r
 call gets the time as `now`.
 """
 
-import contextlib
 import traceback
 from collections import deque
 from collections.abc import Mapping
@@ -54,6 +53,7 @@ class Pump:
     - `broken`: the invariant violation that stopped the core, or None. After a violation, the node releases the master's
       duties, such as the cloud IP. The core then only keeps VMs suspended. The driver must then leave the group, and
       periodically report the group's members (core/broken).
+    - `errors`: the exceptions that occurred after the node broke, as (place, traceback). The driver logs and removes them.
     - `steps`: the number of events that the core has processed. The process watchdog uses this number to detect progress.
 
     `run` and `post` never raise. Any error inside them calls `give_up`, which releases the duties. If the event loop died
@@ -75,6 +75,8 @@ class Pump:
         self.speech = Speech(config.me, config.pid)
         self.send_at: Instant | None = None
         self.broken: InvariantViolation | None = None
+        self.errors: list[tuple[str, str]] = []
+        self._reported: set[str] = set()
         self.steps = 0
         self.letting_go: list[Action] = []
         self.effects, self.deadlines_ms = effects, deadlines_ms
@@ -97,10 +99,10 @@ class Pump:
         """Process all posted events, including any new events that the processing generates."""
         try:
             self._run(now)
-        except InvariantViolation as violation:
-            self.give_up(violation)
         except Exception as error:  # noqa: BLE001 - after any exception in the pump, the node must release everything
-            self.give_up(escaped("pump-runs", error))
+            if self.broken is not None:
+                self._failed("pump-runs", error)
+            self.give_up(error if isinstance(error, InvariantViolation) else escaped("pump-runs", error))
         self._let_go(now)
 
     def _run(self, now: Instant) -> None:
@@ -158,11 +160,20 @@ class Pump:
     def _step_broken(self, event: Event, now: Instant) -> None:
         """Run one step after a core failure: keep the VMs suspended, and feed the watchdog while their suspension is confirmed.
 
-        If this step raises too, the exception is ignored and the watchdog is not fed.
+        If this step raises too, the watchdog is not fed.
         """
-        with contextlib.suppress(Exception):
-            for action in self.core.step(event, now):
-                self._dispatch(action, now)
+        try:
+            self.letting_go += self.core.step(event, now)
+        except Exception as error:  # noqa: BLE001 - the next event may still suspend a VM
+            self._failed("broken-step", error)
+        self._let_go(now)
+
+    def _failed(self, place: str, error: Exception) -> None:
+        """Add an exception of a broken node to `errors`. Each line of code is reported once, because every step may fail."""
+        where = traceback.extract_tb(error.__traceback__)[-1]
+        if (line := f"{where.filename}:{where.lineno}") not in self._reported:
+            self._reported.add(line)
+            self.errors.append((place, "".join(traceback.format_exception(error))))
 
     def give_up(self, violation: InvariantViolation) -> None:
         """Mark the node as broken, so that it makes no more decisions. The next `run` releases all the node's resources."""
@@ -175,10 +186,12 @@ class Pump:
         self.letting_go.insert(0, Note(NoteCode.BROKEN, fields))
 
     def _let_go(self, now: Instant) -> None:
-        """Dispatch the actions of `Core.surrender` one by one. If one fails, the others are still dispatched."""
+        """Dispatch the actions of a broken node one by one. If one fails, the others are still dispatched."""
         while self.letting_go:
-            with contextlib.suppress(Exception):
+            try:
                 self._dispatch(self.letting_go.pop(0), now)
+            except Exception as error:  # noqa: BLE001 - the remaining actions must still release the duties
+                self._failed("broken-action", error)
 
     def _dispatch(self, action: Action, now: Instant) -> None:
         match action:

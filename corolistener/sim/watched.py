@@ -32,6 +32,10 @@ class Watched(Pump):
         deadline = self.deadline()
         assert deadline is None or deadline > now, f"the daemon's next deadline ({deadline} ms) is not after now ({now} ms)"
 
+    def _failed(self, place: str, error: Exception) -> None:
+        """End the run. A real daemon only logs an exception that occurs after its core has failed."""
+        self.daemon.world.heap.fail(error)
+
     def _dispatch(self, action: Action, now: Instant) -> None:
         if self.daemon.world.witness is not None:
             self.daemon.world.witness(self.daemon.machine.id, action)

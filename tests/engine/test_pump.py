@@ -175,6 +175,19 @@ def test_what_escapes_from_a_lane_or_a_teller_ends_in_surrender(monkeypatch: pyt
     surrendered(node)
 
 
+def test_what_fails_on_a_broken_node_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Node()
+    monkeypatch.setattr(node.listener, "note", lambda note: 1 / 0)
+    node.join(1000)
+    monkeypatch.setattr(node.pump.core, "step", lambda event, now: [][0])
+    node.pump.pass_time(Instant(1001))
+    node.pump.pass_time(Instant(1002))
+    assert [(place, trace.splitlines()[-1].split(":")[0]) for place, trace in node.pump.errors] == [
+        ("broken-action", "ZeroDivisionError"),
+        ("broken-step", "IndexError"),
+    ]
+
+
 def test_only_a_step_that_was_taken_counts() -> None:
     node = Node()
     node.pump.run(Instant(1000))
