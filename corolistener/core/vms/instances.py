@@ -150,6 +150,8 @@ class Instances:
         if not instance.vm.is_same(observed.vm.uuid):
             self._replace(instance, observed.vm, now)
         was, before = instance.state, instance.reported
+        if observed.generation > instance.generation:  # a call of the previous process has labelled it, so it is managed
+            instance.foreign = False
         instance.vm, instance.state, instance.generation, instance.doubt = (
             observed.vm,
             observed.state,
