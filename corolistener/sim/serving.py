@@ -6,6 +6,7 @@ from corolistener.core.model.config import Serving
 from corolistener.core.protocol.events import Departure, Probed
 from corolistener.core.protocol.messages import DutiesReleased
 from corolistener.ids import NodeId
+from corolistener.sim.rings import Item
 from corolistener.wire import ring as wire
 
 if TYPE_CHECKING:
@@ -28,12 +29,13 @@ def let_go(world: "World", node: NodeId) -> None:
     if node not in world.totem.nodes:
         return
     corosync = world.totem.nodes[node]
-    world.totem.connect(node, LET_GO_PID)
-    world.totem.say(node, wire.encode(DutiesReleased(LET_GO_PID)))
+    # The program has a connection of its own. Its exit must not disconnect a daemon that has started in the meantime.
+    world.totem.other(Item(node, life=-1, pid=LET_GO_PID))
+    world.totem.other(Item(node, wire.encode(DutiesReleased(LET_GO_PID)), pid=LET_GO_PID))
 
     def leave() -> None:
         if world.totem.nodes.get(node) is corosync:
-            world.totem.disconnect(node, Departure.LEAVE)
+            world.totem.other(Item(node, reason=Departure.LEAVE, pid=LET_GO_PID))
 
     world.heap.after(SAYING_MS, leave)
 
