@@ -9,15 +9,18 @@ from typing import TYPE_CHECKING, Any
 
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.lifecycle import Mode, Phase
-from corolistener.core.protocol.actions import StartService, TicketedAction, WithdrawConfig
+from corolistener.core.protocol.actions import InstallConfig, StartService, TicketedAction, WithdrawConfig
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim import vm_checkers, vm_settled
+from corolistener.sim.allowances import Allowance, Allowances
 from corolistener.sim.broken_checkers import BrokenChecker
+from corolistener.sim.health import Health, serves
 from corolistener.sim.install_checkers import InstallChecker
 from corolistener.sim.lease_checkers import LeaseChecker
 from corolistener.sim.machines import Machine
 from corolistener.sim.message_checkers import MessageChecker
+from corolistener.sim.progress_checkers import ProgressChecker
 from corolistener.sim.restart_checkers import RestartChecker
 from corolistener.sim.service_checkers import ServiceChecker
 from corolistener.sim.settings import SettingsChecker
@@ -38,6 +41,10 @@ class Violated(AssertionError):
     """A rule of safety.md is violated."""
 
 
+class CoreFailed(Violated):
+    """A core has raised an exception, or has found that one of its own invariants is violated."""
+
+
 class Checker:
     """Runs all safety checks on a simulated cluster.
 
@@ -55,6 +62,9 @@ class Checker:
         self.agreeing: dict[NodeId, tuple[NodeId, object, object]] = {}
         """A cache that avoids repeated state comparisons. For each node, it stores the last peer with the same state digest,
         and the cache keys of both digests."""
+        self.health = Health(world)
+        self.progress = ProgressChecker(world, self.health)
+        self.allowances = Allowances(world.heap)
         self.leases = LeaseChecker(world)
         self.claims = ClaimChecker(world)
         self.restarts = RestartChecker(world)
@@ -89,6 +99,8 @@ class Checker:
             self.vms.look()
             if self.vms.wrong is not None:
                 raise Violated(self.vms.wrong)
+        if (why := self.progress.look() or self.allowances.expired) is not None:
+            raise Violated(why)
 
     def _keep_account(self) -> None:
         for node, machine in self.world.machines.items():
@@ -116,8 +128,9 @@ class Checker:
 
     def _nothing_broken(self) -> None:
         for node, daemon in self.world.daemons.items():
-            if daemon.pump.broken is not None and not daemon.poisoned:
-                raise Violated(f"node {node}: {daemon.pump.broken}")
+            broken = daemon.pump.broken
+            if broken is not None and not (daemon.poisoned and broken.name == "poison"):
+                raise CoreFailed(f"node {node}: {broken}")
 
     def _one_acting(self, able: dict[NodeId, State]) -> None:
         """Check that at most one member of a view acts as master. When two partitions merge, each may keep its master until the
@@ -132,29 +145,35 @@ class Checker:
     def _facts_as_believed(self, able: dict[NodeId, State]) -> None:
         """Check that the core's record of the cloud IP and the service matches their real state on the machine.
 
-        The check is skipped while an action on the cloud IP or the service is in flight. After a restart, it is skipped until
-        the daemon has read the real state, because actions of the old process may have completed in the meantime.
+        They may differ while an action on the cloud IP or the service is in flight or waits for its retry. After a restart,
+        they may differ until the daemon has read the real state, because actions of the old process may have completed since.
         """
         for node, s in able.items():
             machine, duties = self.world.machines[node], s.duties
             if node in self.world.checker.back and self.world.heap.now - self.back[node] < COMING_BACK_MS:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
-                if duty.ticket is None and not duty.found and duty.had is not None and duty.had is not fact:
+                if duty.had is fact:
+                    continue
+                if duty.ticket is None and not duty.found and duty.had is not None:
                     raise Violated(f"node {node}: {duty.name.value} is {fact}, but the core has recorded {duty.had}")
+                if serves(self.world, machine):
+                    self.allowances.use(Allowance.DUTY_UNKNOWN, node, duty.name.value)
 
     def _one_address(self, able: dict[NodeId, State]) -> None:
         """Check that at most one node of a view has the cloud IP.
 
         A node that is still trying to remove the address is not counted. The removal can take long: if another program keeps
-        adding the address, the node retries with a back-off.
+        adding the address, the node retries with a back-off. A node outside a quorate view is not counted either.
         """
         holders: dict[object, NodeId] = {}
         for node, s in able.items():
             duty = s.duties.address
-            if not self.world.machines[node].address or (duty.had is None and not duty.toward):
+            if not self.world.machines[node].address:
                 continue
-            if s.mode is Mode.ADOPTING or not s.quorum.quorate or not s.group.settled:
+            removes = duty.had is None and not duty.toward
+            if removes or s.mode is Mode.ADOPTING or not s.quorum.quorate or not s.group.settled:
+                self.allowances.use(Allowance.ADDRESS_KEPT, node, "the cloud IP")
                 continue
             if s.group.ring in holders:
                 raise Violated(f"nodes {holders[s.group.ring]} and {node} both have the cloud IP in ring {s.group.ring}")
@@ -181,6 +200,8 @@ class Checker:
             raise Violated(f"node {machine.id}: {file} replaced {before} by {type(action).__name__}")
         if file.version > before.version + JUMP_MOST:
             raise Violated(f"node {machine.id}: {file} replaced {before}: config_version increased by too much")
+        if isinstance(action, InstallConfig) and (why := self.claims.costs_quorum(machine)) is not None:
+            raise Violated(why)
 
     def _same_line(self, able: dict[NodeId, State]) -> None:
         """Check that nodes that received the same messages have the same replicated state. Only messages may change that

@@ -187,7 +187,7 @@ class Hypervisor(EventSource):
         if instance is None:
             instance = self.instances[vm.name] = Instance(vm, making=True)
         if instance.making:
-            instance.generation, instance.making = action.generation, False
+            instance.generation, instance.making, instance.since = action.generation, False, self.heap.now
             self.define(vm.name, vm.uuid)
         return ""
 
@@ -243,7 +243,7 @@ class Hypervisor(EventSource):
             self._leave_over(action)
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
         self._halt(instance)
-        arrived.arriving = False
+        arrived.arriving, arrived.since = False, self.heap.now
         if not action.paused:
             other._run(arrived, rogue=False)
         other.changed(name)

@@ -3,15 +3,18 @@
 The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from corolistener.core.model.rows import Ledger, Rows
+from corolistener.core.model.rows import Ledger, Placed, Rows
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.instances import Instance, image_of
 
 if TYPE_CHECKING:
     from corolistener.sim.vms import VmWorld
+
+STARTING_MS = 1000
 
 
 def image(ledger: Ledger, name: VmName) -> VmName:
@@ -60,6 +63,37 @@ def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | 
     return (
         f"{type(action).__name__}({action.name}) on node {node} touches {instance.vm.uuid}, and the ledger's is {row.vm.uuid}"
     )
+
+
+def destroys_a_users(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
+    """Return a violation if a working node destroys a second instance that a user has just started, instead of
+    suspending it."""
+    world, health = vm_world.world, vm_world.world.checker.health
+    if not isinstance(action, StopVm) or not health.works(node) or health.steady_ms() < STARTING_MS:
+        return None
+    instance, row = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest().placements.get(action.name)
+    if instance is None or instance.generation or row is None or row.to or row.node == node:
+        return None
+    where, at = vm_world.users.began.get(action.name, (NodeId(0), 0))
+    if where == node and world.heap.now < at + STARTING_MS and row.node in vm_world.executions.now.get(image_of(row.vm), ()):
+        return f"node {node} destroys {action.name}, which its user has started there {world.heap.now - at} ms ago"
+    return None
+
+
+def adopts(vm_world: "VmWorld", row: Placed, members: Collection[NodeId]) -> str | None:
+    """Return a violation if a VM is adopted too early.
+
+    Its node must not have stored another VM under that name, because the node would take the new VM for foreign. If several
+    members have suspended an instance, only the VM's user can choose.
+    """
+    stored = vm_world.world.machines[row.node].memory.ledger.placements.get(row.vm.name)
+    if stored is not None and not stored.vm.is_same(row.vm.uuid):
+        return f"{row.vm.name} is adopted on node {row.node}, whose disk still has another VM of that name"
+    instances = {node: instance_of(vm_world, node, image_of(row.vm)) for node in members}
+    halted = [node for node, each in instances.items() if each is not None and each.noted and not each.running]
+    if len(halted) > 1 and row.node in halted:
+        return f"{row.vm.name} is adopted on node {row.node}, although it is suspended on nodes {halted}"
+    return None
 
 
 def _asked(vm_world: "VmWorld", name: VmName) -> bool:

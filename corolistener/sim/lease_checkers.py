@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from corolistener.sim.world import World
 
 SLACK_MS = 50
+RENEWED_MS = 1500
+"""The longest delay of a heartbeat, and the time until sim/health notices a fault."""
 
 
 class LeaseChecker:
@@ -36,6 +38,18 @@ class LeaseChecker:
             (since, lease_ms), until = without, self.world.time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
+        return self._too_short(able)
+
+    def _too_short(self, able: dict[NodeId, State]) -> str | None:
+        """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
+        health, timing = self.world.checker.health, self.world.options.timing
+        for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
+            s = able.get(node)
+            if s is None or s.lease.ends is None or self.world.daemons[node] is not daemon or not s.quorate:
+                continue
+            left_ms, lease_ms = s.lease.ends - daemon.now(), min(timing.lease_ms, daemon.config.timing.lease_ms)
+            if left_ms < lease_ms - 2 * timing.heartbeat_ms - RENEWED_MS:
+                return f"node {node} has only {left_ms} ms of its lease left, although its ring is healthy"
         return None
 
     def _account(self, able: dict[NodeId, State]) -> None:

@@ -10,6 +10,7 @@ from corolistener.core.protocol.actions import (
     HoldAddress,
     InstallConfig,
     KeepDefinitions,
+    KillNode,
     KillService,
     Lock,
     PrepareConfig,
@@ -83,6 +84,8 @@ class Machine:
     only if the other nodes wait longer than this time before they take over."""
     kills: int = 0
     """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
+    failing_kills: int = 0
+    """The number of further kills that fail, of the service or of another node's corosync."""
     able_since: int = 0
     hung: set[str] = field(default_factory=set)
     jobs_until: int = 0
@@ -104,6 +107,12 @@ class Machine:
         """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
         status = (self.service or self.primary) is not self.status_lies
         return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
+
+    def kill_fails(self, action: TicketedAction) -> bool:
+        """Return whether the action is a kill that fails, and count the failure."""
+        fails = isinstance(action, KillService | KillNode) and self.failing_kills > 0
+        self.failing_kills -= fails
+        return fails
 
     def let_go(self) -> None:
         """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""

@@ -41,6 +41,7 @@ def _busy(world: "World", node: NodeId, words: Sequence[str]) -> None:
 def _panics(world: "World", node: NodeId, words: Sequence[str]) -> None:
     """Simulate the crash of a guest whose definition has on_crash=preserve."""
     if world.vm_world is not None:
+        world.vm_world.users.crashes(named(world, node, words[0]), world.heap.now)
         for at in world.vm_world.nodes.values():
             at.hypervisor.suspend_by_hand(named(world, node, words[0]), Pause.PANICKED)
 

@@ -164,4 +164,4 @@ class RestartChecker:
 
 def _disturbed(daemon: "Daemon") -> bool:
     """Return whether the daemon is paused, was asked to leave, or was made to fail."""
-    return daemon.paused or daemon.asked or daemon.poisoned
+    return daemon.paused or bool(daemon.asked) or daemon.poisoned

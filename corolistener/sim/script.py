@@ -195,7 +195,7 @@ class Teller(VmVerbs, FaultVerbs):
             if why is None:
                 self.w.pass_time(1000)
                 return
-        raise AssertionError(f"did not settle: {why}")
+        raise checkers.Violated(f"did not settle: {why}")
 
     def do_advance(self, duration: str) -> None:
         self.w.pass_time(_ms(duration))
@@ -220,6 +220,10 @@ class Teller(VmVerbs, FaultVerbs):
     def do_settle_for_good(self, *absent: str) -> None:
         """Wait until the cluster has settled and stays stable. Raises Violated if the cluster does not settle."""
         seeds.settle(self.w, self._nodes(absent))
+
+    def do_outage(self, fault: str) -> None:
+        """Hit the master with a fault that never ends, and wait until the other nodes have done what they can."""
+        seeds.outage(self.w, fault)
 
     # Faults
 

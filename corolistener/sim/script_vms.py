@@ -133,8 +133,11 @@ class VmVerbs:
                 vm_world.start(name, node)
             case "suspend":
                 vm_world.suspend(name)
-            case "destroy" | "crash":
-                vm_world.nodes[node].hypervisor.end_by_hand(name, by_user=verb == "destroy")
+            case "destroy":
+                vm_world.nodes[node].hypervisor.end_by_hand(name)
+            case "crash":
+                vm_world.users.crashes(name, vm_world.world.heap.now)
+                vm_world.nodes[node].hypervisor.end_by_hand(name, by_user=False)
             case "vanish":
                 vm_world.shut_down(name, LATE_MS)
             case _:

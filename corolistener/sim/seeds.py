@@ -16,7 +16,7 @@ from corolistener.sim import accounts, care_faults, checkers, cluster, corosync_
 from corolistener.sim.conditions import CONDITIONS
 from corolistener.sim.episodes import episodes
 from corolistener.sim.fault import Fault
-from corolistener.sim.faults import ALL_CONDITIONS, ALL_FAULTS, FAULTS, IT, MASTER, MORE_FAULTS, Entry, inject
+from corolistener.sim.faults import ALL_CONDITIONS, ALL_FAULTS, FAULTS, IT, MASTER, MORE_FAULTS, Entry, entry, inject
 from corolistener.sim.identity_faults import IDENTITY_FAULTS
 from corolistener.sim.list_faults import draw_lists
 from corolistener.sim.process_faults import other_processes
@@ -58,6 +58,9 @@ no majority of intact disks. The cluster would then correctly wait for an operat
 """
 IDENTITIES = 0.35
 """The fraction of runs in which users and administrators change the identity of VMs."""
+OUTAGES = ("", "", "power-off", "cut")
+"""The last fault of a run. The other faults are so frequent that few of them outlast the deadline of a takeover."""
+NOTICED_MS, OUTAGE_MS = 6000, 300_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,19 +83,22 @@ class Plan:
     """Nodes that stay off at the end of the run. Their VMs must run elsewhere."""
     later: tuple[NodeId, ...] = ()
     """Nodes that are missing from the initial corosync.conf and are added during the run."""
+    outage: str = ""
+    """The fault that hits the master after the cluster has settled, and never ends; '' if the run ends without one."""
 
     def head(self) -> list[str]:
         """Return lines of text that describe the plan without its faults."""
         return [
             f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then all heals",
             *self._world(),
-            "weights " + " ".join(f"{name}={weight}" for name, weight in self.weights),
+            *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
         ]
 
     def story(self, reason: str) -> str:
         """Return the same run as a story for `corolistener simulate FILE`."""
         absent = "".join(f" n{node}" for node in self.absent)
         ends = [f"until {self.ends}ms", f"heal-everything{absent}", f"settle-for-good{absent}"]
+        ends += [f"outage {self.outage}"] * bool(self.outage)
         return "\n".join(
             [*(f"# {line}" for line in reason.splitlines()), "", *self._world(), *map(str, self.entries), *ends, ""]
         )
@@ -145,8 +151,8 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
         weights = _without(weights, drawn.excluded)
     while now < ends:
-        entry = _entry(dice, now, weights, names, conditions)
-        entries.append(_sometimes_longer(dice, entry) if vms else entry)
+        fault = _entry(dice, now, weights, names, conditions)
+        entries.append(_sometimes_longer(dice, fault) if vms else fault)
         now += dice.choice(PAUSES_MS) * pace
     if not options.two_node:
         options.quorum, more = draw_votes(seed, names, now_first, ends)
@@ -164,7 +170,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
     )
-    return _with_list_changes(plan, names, now_first)
+    return replace(_with_list_changes(plan, names, now_first), outage=Random(f"outage {seed}").choice(OUTAGES))
 
 
 def _options(dice: Random, count: int) -> Options:
@@ -256,11 +262,13 @@ class Played:
 
     - `world`: the simulated cluster, which can be inspected after the run.
     - `violation`: the time and description of the violation, or None.
+    - `error`: the exception that ended the run, or None.
     """
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         self.violation: str | None = None
+        self.error: Exception | None = None
         self.world: World = cluster.world(plan.priorities, replace(plan.options), plan.replication, plan.seed, plan.later)
         self.world.totem.quorum_first = plan.quorum_first
 
@@ -270,15 +278,17 @@ class Played:
         try:
             for when, node in self.plan.boots:
                 self.world.heap.at(when, lambda node=node: self.world.power_on(node))  # type: ignore[misc]
-            for entry in self.plan.entries:
-                inject(self.world, entry)
+            for fault in self.plan.entries:
+                inject(self.world, fault)
             self.world.heap.run(self.plan.ends)
             absent = () if accounts.irreplaceable(self.world, self.plan.absent) else self.plan.absent
             heal(self.world, absent)
             settle(self.world, absent)
+            if self.plan.outage:
+                outage(self.world, self.plan.outage)
         except Exception as error:
             said = str(error) if isinstance(error, checkers.Violated) else f"{type(error).__name__}: {error}"
-            self.violation = f"at {self.world.heap.now} ms: {said}"
+            self.violation, self.error = f"at {self.world.heap.now} ms: {said}", error
             raise checkers.Violated(self.violation) from error
 
 
@@ -336,6 +346,16 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
         if steady >= STEADY_MS:
             return
     raise checkers.Violated(f"did not settle: {why}")
+
+
+def outage(world: World, fault: str) -> None:
+    """Hit the master with a fault that never ends. Wait until the other nodes have taken over, if they can."""
+    inject(world, entry(f"at {world.heap.now}ms {fault} {MASTER}|n1"))
+    world.pass_time(NOTICED_MS)
+    for _ in range(OUTAGE_MS // 500):
+        if not world.checker.progress.owed:
+            return
+        world.pass_time(500)
 
 
 def play(plan: Plan) -> Played:

@@ -30,6 +30,8 @@ forms. So the grace period for stopping the service is counted from the formatio
 SEEN_MS = 500
 """The time in ms within which all daemons of a ring learn of an event in that ring."""
 UNABLE_MOST_MS = 30_000
+SWAP_MS = 60_000
+"""The time within which a new master of a working majority swaps the priorities."""
 
 
 @dataclass(slots=True)
@@ -71,9 +73,10 @@ class ServiceChecker:
         self.world = world
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
-        self.acting: set[NodeId] = set()
+        self.acting: dict[NodeId, int] = {}
+        """The masters, each with the time since which it acts."""
         self.deposed: set[NodeId] = set()
-        """Nodes that have lost mastership while their daemon was running."""
+        """Nodes that have lost mastership while their daemon was running, and have not been master for SWAP_MS since."""
         self.excused: set[NodeId] = set()
         """Nodes whose service has not stopped since it was first allowed to run beside another node's service."""
         """For each node, the daemon outage that allows the service to run on this node and on another node at the same time.
@@ -180,9 +183,7 @@ class ServiceChecker:
     def _keep_account(self, rings: "dict[object, list[Daemon]]") -> None:
         now = self.world.heap.now
         self._track_outages(now)
-        acting = {node for node, daemon in self.world.daemons.items() if daemon.pump.core.state.role.acting}
-        self.deposed |= (self.acting - acting) & self.world.daemons.keys()
-        self.acting = acting
+        self._track_masters()
         for ring, daemons in rings.items():
             if self.changed.get(ring, (None, 0))[0] != tuple(map(id, daemons)):
                 self.changed[ring] = tuple(map(id, daemons)), now
@@ -193,6 +194,16 @@ class ServiceChecker:
         alone = [(ring, daemon) for ring, own in rings.items() for daemon in own if daemon not in self.masters]
         pairs = [(daemon, node) for ring, daemon in alone for node in self._nodes(ring)]
         self.together = {pair: self.together.get(pair, now) for pair in pairs}
+
+    def _track_masters(self) -> None:
+        """Record in `acting` and `deposed` which nodes are master, and which have lost mastership."""
+        health = self.world.checker.health
+        acting = {node for node, daemon in self.world.daemons.items() if daemon.pump.core.state.role.acting}
+        self.deposed |= (self.acting.keys() - acting) & self.world.daemons.keys()
+        now = self.world.heap.now
+        self.acting = {node: self.acting.get(node, now) for node in acting}
+        if self.deposed and health.steady_ms() > SWAP_MS:
+            self.deposed -= {node for node, since in self.acting.items() if now > since + SWAP_MS}
 
     def _track_outages(self, now: int) -> None:
         """Record in `away` and `back` which daemons have failed or returned."""
@@ -330,5 +341,6 @@ def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
     world = daemon.world
     same = daemon.machine.disk.load()[0].id == acting.machine.disk.load()[0].id
     peer = acting.pump.core.state.group.peers.get(daemon.machine.id)
-    replica = not world.options.database
+    entry = daemon.machine.disk.load()[0].node(daemon.machine.id)
+    replica = not world.options.database or (entry is not None and entry.replication is not False)
     return same and replica and peer is not None and not peer.disallowed and world.heap.now - daemon.machine.able_since > 60_000

@@ -43,6 +43,11 @@ def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     return end
 
 
+def _kills_fail(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Make the next `words[0]` kills on this node fail."""
+    world.machines[node].failing_kills = int(words[0])
+
+
 def _status_lies(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Make every status check of the service return the wrong result."""
     machine = world.machines[node]
@@ -108,7 +113,7 @@ def _no_hook(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 def restore(world: World, node: NodeId) -> None:
     """Clear all faults that this module defines."""
     machine = world.machines[node]
-    machine.stop_ms = machine.unkillable_ms = 0
+    machine.stop_ms = machine.unkillable_ms = machine.failing_kills = 0
     machine.status_lies = machine.barred = machine.read_only = False
     machine.hook = True
     if node in world.daemons and world.daemons[node].config.serving != world.options.serving:
@@ -129,3 +134,5 @@ SERVICE_FAULTS: dict[str, Fault] = {
     "read-only": Fault(_read_only, 1, (9000, 20_000, 60_000)),
     "hook-missing": Fault(_no_hook, 1, (9000, 20_000, 60_000)),
 }
+KILLS_FAIL = Fault(_kills_fail, 1, (), lambda dice, nodes: (str(dice.randint(1, 2)),))
+"""Random runs let at most two kills fail. A kill that keeps failing is a known gap (safety.md, rule 4)."""

@@ -44,7 +44,7 @@ def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
         nonlocal kept, said, runs
         runs += 1
         violation = play(candidate).violation if runs <= most else None
-        if violation is None or _sentence(violation) != _sentence(first):
+        if violation is None or rule_of(violation) != rule_of(first):
             return False
         kept, said = candidate, violation
         return True
@@ -53,7 +53,7 @@ def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
     return kept, said
 
 
-def _sentence(violation: str) -> str:
+def rule_of(violation: str) -> str:
     """Strip the time and all numbers from a violation message, so that violations of the same rule compare equal."""
     text = violation.partition(": ")[2]
     return "".join(letter for letter in text if not letter.isdigit()).partition(";")[0][:40]

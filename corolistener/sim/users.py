@@ -28,6 +28,7 @@ class Users:
     - `ended`: the UUIDs of twins (second VMs with the same name) that a user has shut down.
     - `redefined`: by VM name and UUID, the time of the last definition change that the cluster has had time to record.
     - `to_forget`: the VM that each `vm forget` request names, by request number.
+    - `crashed`: the times at which each VM's guest or process has crashed.
     - `paused`: the instances that a user has suspended.
     - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
       the request.
@@ -44,6 +45,7 @@ class Users:
     ended: set[str] = field(default_factory=set)
     redefined: dict[tuple[VmName, str], int] = field(default_factory=dict)
     to_forget: dict[int, VmName] = field(default_factory=dict)
+    crashed: dict[VmName, list[int]] = field(default_factory=dict)
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
@@ -53,6 +55,9 @@ class Users:
         if self.wanted.get(name):
             for excused in (self.shut_down, self.ordered_down, self.doubled):
                 excused.discard(name)
+
+    def crashes(self, name: VmName, now: int) -> None:
+        self.crashed.setdefault(name, []).append(now)
 
     def just_down(self, name: VmName, now: int) -> bool:
         """Return whether the VM is shut down, or was restarted so recently that the master may not have noticed the restart."""

@@ -5,17 +5,20 @@ cluster has had KNOWN_MS to record it. The checks never ask the daemons whether 
 """
 
 from collections.abc import Callable
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId, VmName
 from corolistener.sim import accounts
-from corolistener.sim.instances import Instance
+from corolistener.sim.instances import Instance, image_of
 
 if TYPE_CHECKING:
     from corolistener.sim.vms import VmWorld
 
 KNOWN_MS, LOOK_MS = 4000, 200
+OVERLAP_MS = 1000
+"""How long the source of a migration may run again before the target must notice that."""
 REVISED = "-at-"
 """The separator in a simulated VM definition between the hash and the time of the last change."""
 
@@ -95,3 +98,15 @@ def stale(vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str 
     if int(vm.definition.partition(REVISED)[2] or 0) < changed:
         return f"StartVm({vm.name}) on node {node} from a definition that was replaced at {changed} ms"
     return None
+
+
+def old_memory(vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
+    """Return a violation if an instance is resumed although the cluster has run the VM on another node since it was paused."""
+    instance = vm_world.nodes[node].hypervisor.instances.get(action.name) if isinstance(action, ResumeVm) else None
+    if instance is None or instance.running or not instance.generation:
+        return None
+    later = takewhile(lambda each: (each.to or 0) > instance.since + OVERLAP_MS, reversed(vm_world.executions.past))
+    ran = next((each for each in later if each.vm == image_of(instance.vm) and each.node != node and not each.by_hand), None)
+    if ran is None:
+        return None
+    return f"{ran.vm} is resumed on node {node} with its memory of {instance.since} ms, but ran on node {ran.node} since"

@@ -17,10 +17,12 @@ from corolistener.core.protocol.messages import Append, Farewell, Hello, Message
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim import accounts, identity_checkers, vm_changes
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.end_checkers import started_again
 from corolistener.sim.executions import Interval
+from corolistener.sim.health import controls_vms
 from corolistener.sim.instances import image_of
-from corolistener.sim.leaving_checkers import locked_at_farewell
+from corolistener.sim.leaving_checkers import locked_at_farewell, vote_needed
 from corolistener.sim.machines import Machine
 from corolistener.sim.pause_checkers import Pauses
 from corolistener.sim.promises import Promises
@@ -100,6 +102,10 @@ class VmChecker:
             if len(lawful) > 1:
                 self.found(f"{name} runs on nodes {', '.join(str(each.node) for each in where)}")
             for each in where:
+                if each in lawful:
+                    continue
+                if self.world.checker.health.works(each.node) and self.vm_world.newest().panic is None:
+                    self.world.checker.allowances.use(Allowance.SECOND_INSTANCE, each.node, name)
                 sure = max(self._known_since(name, each), self.sure.get(each.node, self.world.heap.now))
                 if each.rogue and self.world.heap.now > sure + BY_HAND_MS:
                     how = "started by hand" if each.by_hand else "left by a migration or a false proof"
@@ -182,6 +188,9 @@ class VmChecker:
         true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
         if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
             self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
+        daemon = self.world.daemons.get(node)
+        if daemon is not None and daemon.responsive and controls_vms(self.world, node):
+            self.world.checker.allowances.use(Allowance.NO_LEASE, node, each.vm)
         able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
         if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
@@ -208,11 +217,13 @@ class VmChecker:
     def before(self, machine: Machine, action: TicketedAction) -> None:
         """Check an action before an external system receives it."""
         self.found(identity_checkers.touches(self.vm_world, machine.id, action))
+        self.found(identity_checkers.destroys_a_users(self.vm_world, machine.id, action))
         match action:
             case StartVm() | ResumeVm():
                 self.found(self.promises.broken(machine.id, action))
                 self.found(started_again(self.world, self.vm_world, machine.id, action))
                 self.found(vm_changes.stale(self.vm_world, machine.id, action))
+                self.found(vm_changes.old_memory(self.vm_world, machine.id, action))
                 self.found(self.pauses.broken(machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placement_committed(machine.id, name_of(action), type(action).__name__)
@@ -295,7 +306,7 @@ class VmChecker:
             case Hello():
                 self.spoken |= {(node, image_of(each.vm)) for each in message.inventory.instances}
             case Farewell():
-                self.found(locked_at_farewell(self.world, node))
+                self.found(locked_at_farewell(self.world, node) or vote_needed(self.world, node))
             case Term():
                 self._opens(message)
             case OpenLedger():
@@ -329,6 +340,8 @@ class VmChecker:
             before = s.replica.ledger.placements.get(row.vm.name)
             if before is not None:
                 self._row(s, before, row, after)
+            else:
+                self.found(identity_checkers.adopts(self.vm_world, row, s.group.present))
 
     def _row(self, s: State, before: Placed, row: Placed, after: Ledger) -> None:
         name = row.vm.name

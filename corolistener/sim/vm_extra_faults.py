@@ -12,6 +12,7 @@ from corolistener.sim.error_faults import ERROR_FAULTS
 from corolistener.sim.executions import NEWS_MS
 from corolistener.sim.fault import Drawn, Fault, Undo
 from corolistener.sim.identity_faults import IDENTITY_FAULTS
+from corolistener.sim.service_faults import KILLS_FAIL
 from corolistener.sim.vm_changes import REVISED, once_known
 from corolistener.sim.vm_faults import ITS, VM_FAULTS, named, vm_words
 
@@ -44,6 +45,12 @@ def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
     if world.vm_world is not None:
         for at in world.vm_world.nodes.values():
             at.hypervisor.lag_ms = LATE_MS - NEWS_MS[2]
+
+
+def _migration_network(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """From now on, migrations use a network of their own, so they continue when the ring is cut."""
+    if world.vm_world is not None:
+        world.vm_world.own_network = True
 
 
 def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
@@ -87,6 +94,8 @@ def _vm_and_delay(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
 EXTRA_FAULTS: dict[str, Fault] = {
     "vm-redefined": Fault(_redefined, 3, (), vm_words),
     "events-late": Fault(_events_late),
+    "migration-network": Fault(_migration_network, 3),
+    "kills-fail": KILLS_FAIL,
     "migration-doubles": Fault(_both_run, 1, (12_000, 25_000)),
     "operator-forgets": Fault(_forgets, 2, (), lambda dice, nodes: _vm_and_delay(dice, nodes)[: dice.randint(1, 2)]),
     "vm-recreated": Fault(_recreated, 1, (), _vm_and_delay),

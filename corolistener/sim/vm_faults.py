@@ -65,6 +65,7 @@ def _user_suspends(world: "World", node: NodeId, words: Sequence[str]) -> None:
 def _crashes(world: "World", node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
     if world.vm_world is not None:
+        world.vm_world.users.crashes(name, world.heap.now)
         for at in world.vm_world.nodes.values():
             at.hypervisor.end_by_hand(name, by_user=False)
 

@@ -47,6 +47,14 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
     mine = s.instances
     if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
         return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
+    return _unannounced(world, vm_world, node, s)
+
+
+def _unannounced(world: "World", vm_world: "VmWorld", node: NodeId, s: State) -> str | None:
+    """Return why the other nodes cannot rely on this node's lease or watchdog, or None."""
+    known, lease_ms = s.replica.ledger.known.get(node), world.daemons[node].config.timing.lease_ms
+    if known is not None and known.lease_ms != lease_ms:
+        return f"node {node}: the ledger has a lease of {known.lease_ms} ms, and the settings say {lease_ms} ms"
     busy = s.role.acting or s.replica.ledger.at.get(node)
     if vm_world.options.watchdog_ms and not (s.watchdog.timeout_ms and (vm_world.nodes[node].watchdog.armed or not busy)):
         return f"node {node}: its watchdog is not armed"
@@ -145,8 +153,16 @@ def _frozen_unsettled(
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
+    if not row.on and states.keys() == world.machines.keys() and _deleted(vm_world, row):
+        return f"{name} is frozen, although its user has deleted it"
     allowed = all(row.on and accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
     return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
+
+
+def _deleted(vm_world: "VmWorld", row: Placed) -> bool:
+    """Return whether no node has an instance or a definition of this VM."""
+    defined = any(row.vm.uuid in at.hypervisor.defined.values() for at in vm_world.nodes.values())
+    return not defined and not any(identity_checkers.instance_of(vm_world, node, image_of(row.vm)) for node in vm_world.nodes)
 
 
 def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:

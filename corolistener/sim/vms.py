@@ -129,6 +129,7 @@ class VmWorld:
         """Nodes that have no hypervisor configured."""
         self.other_settings: dict[NodeId, Said] = {}
         """Nodes whose settings differ from those of the other nodes."""
+        self.own_network = False  # True if migrations do not use the ring's network
 
     def _node(self, node: NodeId) -> Node:
         world = self.world
@@ -143,10 +144,9 @@ class VmWorld:
         )
 
     def _reach(self, node: NodeId, other: NodeId, anyway: bool) -> Hypervisor | None:
-        if other not in self.nodes:
-            return None
-        there = self.world.machines[other].powered and self.nodes[other].hypervisor.answers
-        return self.nodes[other].hypervisor if anyway or (there and self.world.totem.hears(node, other)) else None
+        there = other in self.nodes and self.world.machines[other].powered and self.nodes[other].hypervisor.answers
+        linked = self.own_network or self.world.totem.hears(node, other)
+        return self.nodes[other].hypervisor if (anyway and other in self.nodes) or (there and linked) else None
 
     def _locked(self, node: NodeId, vm: Vm) -> bool:
         """Return whether another machine holds the lock on the VM's image."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim import accounts, votequorum
+from corolistener.sim.machines import Machine
 
 if TYPE_CHECKING:
     from corolistener.sim.rings import Ring
@@ -39,6 +40,20 @@ class ClaimChecker:
     def look(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
         return self._small_claim(able) or self._two_masters(able) or self._lost_count()
+
+    def costs_quorum(self, machine: Machine) -> str | None:
+        """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
+        world, health, corosync = self.world, self.world.checker.health, self.world.totem.nodes.get(machine.id)
+        if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
+            return None
+        if world.options.two_node or world.options.quorum.device:
+            return None
+        first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
+        votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
+        here, every = sum(votes.get(node, 0) for node in corosync.ring.nodes), sum(votes.values())
+        if first and 2 * here <= every:
+            return f"node {machine.id} installs a file in which its ring has {here} of {every} votes"
+        return None
 
     def _lost_count(self) -> str | None:
         """Check that a daemon restores a quorum that was lost only because votequorum miscounted.

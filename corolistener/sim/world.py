@@ -115,8 +115,8 @@ class Daemon:
         self.pump.speech.decode = decoded
         self.crash_after: int | None = None
         self.crashed = False
-        self.asked = self.poisoned = False
-        """`asked` is True once the daemon was asked to leave. `poisoned` is True once a fault has crashed the daemon's core."""
+        self.asked: list[int] = []  # the times at which the daemon was asked to leave
+        self.poisoned = False  # True once a fault has crashed the daemon's core
 
     @property
     def responsive(self) -> bool:
@@ -209,10 +209,11 @@ class Daemon:
     def _begin(self, action: TicketedAction, finish: Finish) -> Cancel:
         self.count()
         world, machine, boot = self.world, self.machine, self.machine.boot
-        if isinstance(action, KillService):
+        world.tell(machine.id, action)
+        refused = machine.kill_fails(action)
+        if isinstance(action, KillService) and not refused:
             machine.kills, machine.jobs_until = machine.kills + 1, 0
         kills, over = machine.kills, False
-        world.tell(machine.id, action)
         world.checker.begins(machine, action)
 
         def carry_out() -> Outcome:
@@ -237,13 +238,13 @@ class Daemon:
                 return
             if not self.alive and lane_kind(action) == "store" and machine.id in world.daemons:
                 return  # the next daemon has opened the file, which rolled back the killed daemon's unfinished write
-            outcome = carry_out() if not self._lives_on(action) else Outcome(Result.FAILED, "it runs elsewhere")
+            outcome = self._failure(action, refused) or carry_out()
             if not (isinstance(action, ReloadConfig) and "reload-answer" in machine.hung):
                 self.do(lambda: finish(outcome))
 
         def cancel() -> None:
             nonlocal over
-            if not over and self.alive and world.chance.happens(0.5) and not machine.hung & {fault_of(action)}:
+            if not over and not refused and self.alive and world.chance.happens(0.5) and not machine.hung & {fault_of(action)}:
                 carry_out()
             over = True
 
@@ -255,9 +256,11 @@ class Daemon:
             world.heap.at(when, end)
         return cancel
 
-    def _lives_on(self, action: TicketedAction) -> bool:
-        """Return whether the service survives this kill. It can survive only if the other nodes wait until it has stopped."""
-        return isinstance(action, KillService) and 0 < self.machine.unkillable_ms < self.pump.core.state.role.serves_ms
+    def _failure(self, action: TicketedAction, refused: bool) -> Outcome | None:
+        """Return the outcome of a kill that fails, or None. An unkillable service survives if the other nodes wait for it."""
+        if isinstance(action, KillService) and 0 < self.machine.unkillable_ms < self.pump.core.state.role.serves_ms:
+            return Outcome(Result.FAILED, "it runs elsewhere")
+        return Outcome(Result.FAILED, "operation not permitted") if refused else None
 
 
 class World:
@@ -286,8 +289,7 @@ class World:
         self.witness: Callable[[NodeId, Action], None] | None = None
         """A callback that receives every action of every core before the action begins. Used by sim/decisions."""
         self.serving: dict[NodeId, Serving] = {}  # only nodes whose settings differ from the common ones
-        self.edited = False
-        """True after a manual edit of corosync.conf. corosync may keep using the old content until the next reload."""
+        self.edited = False  # True after a manual edit of corosync.conf, which corosync may not have reloaded yet
         self._incarnations = 0
 
     def clock(self, node: NodeId) -> Instant:
@@ -473,7 +475,7 @@ class World:
 
     def ask_to_leave(self, node: NodeId) -> None:
         if node in self.daemons:
-            self.daemons[node].asked = True
+            self.daemons[node].asked.append(self.heap.now)
             self.daemons[node].take(LeaveAsked())
 
     def ask(self, node: NodeId, change: Change) -> int:

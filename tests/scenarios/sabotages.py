@@ -1,4 +1,4 @@
-"""Sabotaged cores: each breaks one rule of safety.md, and random runs must detect it.
+"""Sabotaged cores: each breaks one rule of safety.md, and a checker must detect it.
 
 If a second rule protects against the same error, both are broken, because the first sabotage alone would do no harm.
 `docs/sabotage.md` names the run or story that detects each one. `python -m tests.scenarios.sabotages` generates this table.
@@ -10,7 +10,6 @@ import sys
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -30,18 +29,20 @@ from corolistener.core.protocol.actions import StartVm
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.recovery import adoption, migration, relocation
 from corolistener.core.state import State
-from corolistener.core.vms import rogues, targets, watchdog
+from corolistener.core.vms import arrivals, rogues, targets, watchdog
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.engine import pump
 from corolistener.engine.pump import escaped
-from corolistener.errors import InvariantViolation
+from corolistener.errors import ConfigError, InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim import script
+from corolistener.sim import aimed, script
+from corolistener.sim.checkers import CoreFailed, Violated
 from corolistener.sim.hypervisor import Hypervisor
-from corolistener.sim.seeds import FAULTS_MS, draw, play
+from corolistener.sim.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
+from .sabotages_doubles import DOUBLES
 from .sabotages_identity import IDENTITY
 from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
@@ -216,6 +217,8 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "stale copies are kept": [(Instance, "_toward", _never_destroyed)],
     "no memory is needed": [(account, "_obstacle", lambda checks, memory_kib, room: None)],
     "nothing is owed": [(proofs, "awaiting_recovery", lambda s: ())],
+    "no VM is ever relocated": [(relocation, "_relocate", lambda s, lost: {})],
+    "no VM is ever adopted": [(adoption, "_adopt", lambda *_: None)],
     "what users shut down is not taken in": [(adoption, "reconcile", _all_on)],
     "whatever is reported is shut down": [(adoption, "_reported", _all_off)],
     "a lease needs no confirmed heartbeat": [
@@ -249,7 +252,10 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "a lease is shorter than a reformation": [
         (Lease, "confirm", lambda self, now, me, quorum, lease_ms: _confirm(self, now, me, quorum, 1500))
     ],
-    "a farewell counts though a vm is on its way": [(member_reports, "incoming", lambda s, node: False)],
+    "a farewell counts though a vm is on its way": [
+        (member_reports, "incoming", lambda s, node: False),
+        (arrivals, "paused", lambda s, row: False),
+    ],
     "a second copy of a vm that moves is not noticed": [
         (rogues, "by_hand", lambda s, instance, row, other: s.me not in row.holders and instance.state is not None),
     ],
@@ -270,6 +276,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **SERVICE,
     **MESSAGES,
     **PROCESSES,
+    **DOUBLES,
 }
 
 SABOTAGES |= sabotages_ledger.SABOTAGES
@@ -296,52 +303,61 @@ def broken(name: str) -> Iterator[None]:
             setattr(where, attribute, was)
 
 
-def told_by_seed(name: str, seed: int) -> str | None:
-    """Return the violation that this random run finds with the sabotage, or None."""
-    with broken(name):
-        return play(draw(seed, NODES, FAULTS_MS, VMS)).violation
+def _by_checker(error: Exception | None) -> str | None:
+    """Return the finding of a checker. A core that fails, or any other exception, does not show that a checker works."""
+    return str(error) if isinstance(error, Violated) and not isinstance(error, CoreFailed) else None
 
 
 def told_by_story(name: str, story: Path) -> str | None:
-    """Return the first difference from the story's output with the sabotage, or None."""
-    text = story.read_text()
+    """Return what a checker finds in this story with the sabotage, or None. The story's expected output is ignored."""
     with broken(name):
         try:
-            now = script.told(script.parse(text))
-        except AssertionError as error:  # from a checker, or from an expectation in the story
-            return str(error)
-    pairs = zip_longest(text.splitlines(), now.splitlines(), fillvalue="")
-    return next((f"instead of {was!r}: {line!r}" for was, line in pairs if was != line), None)
+            script.told(script.parse(story.read_text()))
+        except (Violated, ConfigError) as error:  # a command can be impossible in the sabotaged cluster
+            return _by_checker(error)
+    return None
+
+
+def _plan(by: str) -> Plan:
+    kind, seed = by.split()
+    return draw(int(seed), NODES, FAULTS_MS, VMS) if kind == "seed" else aimed.draw(kind, int(seed))
 
 
 def told(name: str, by: str) -> str | None:
-    """Return the finding of one run, named as in the table: `seed 12`, or `story fencing/no-proof`. None: not detected."""
-    kind, which = by.split(" ", 1)
-    return told_by_seed(name, int(which)) if kind == "seed" else told_by_story(name, HERE / f"{which}.txt")
+    """Return a checker's finding in one run, or None. The run is named as in the table: `story fencing/no-proof`, `seed 12`,
+    or the name of an aimed generator with a seed."""
+    if by.startswith("story "):
+        return told_by_story(name, HERE / f"{by.removeprefix('story ')}.txt")
+    with broken(name):
+        return _by_checker(play(_plan(by)).error)
 
 
 def search(name: str, first: str | None = None, most: int = SEEDS_MOST) -> tuple[str, str] | None:
-    """Return the run that detects the sabotage, and its finding. Try `first`, then seeds that pass without it, then stories."""
-    seeds = [f"seed {seed}" for seed in range(most)]
+    """Return the run that detects the sabotage, and its finding. Try `first`, then stories, then seeds that pass without it.
+
+    Stories come before seeds, because a seed gives another run whenever the core or the faults change.
+    """
     stories = [f"story {path.parent.name}/{path.stem}" for path in sorted(HERE.glob("*/*.txt"))]
-    for by in [*([first] if first is not None else []), *seeds, *stories]:
-        if (said := told(name, by)) is not None and (by.startswith("story") or _well(int(by.removeprefix("seed ")))):
+    seeds = [f"{kind} {seed}" for seed in range(most) for kind in ("seed", *aimed.AIMS)]
+    for by in [*([first] if first is not None else []), *stories, *seeds]:
+        if (said := told(name, by)) is not None and (by.startswith("story") or play(_plan(by)).violation is None):
             return by, said
     return None
 
 
-def _well(seed: int) -> bool:
-    return play(draw(seed, NODES, FAULTS_MS, VMS)).violation is None
-
-
 def recorded() -> dict[str, str]:
     """Return the run or story that the table names for each sabotage."""
-    rows = [line.split("|")[1:-1] for line in TABLE.read_text().splitlines() if line.startswith("| ")]
-    return {row[0].strip(): row[1].strip() for row in rows[1:]}
+    return {name: line.split("|")[2].strip() for name, line in _rows().items()}
+
+
+def _rows() -> dict[str, str]:
+    """Return the line of each sabotage in the page's first table."""
+    table = TABLE.read_text().partition("\n|---")[2].partition("\n\n")[0]
+    return {line.split("|")[1].strip(): line for line in table.splitlines()[1:]}
 
 
 def _in_short(said: str) -> str:
-    return " ".join(said.split(": ", 1)[-1].split())[:110].replace("|", "/")
+    return " ".join(said.split())[:110].replace("|", "/")
 
 
 def _row(name: str, first: str | None) -> str:
@@ -354,7 +370,7 @@ def _row(name: str, first: str | None) -> str:
 
 def drawn(names: list[str], jobs: int) -> list[str]:
     """Return all rows of the table, with a new search for the sabotages in `names`. `jobs`: number of processes."""
-    old = {line.split("|")[1].strip(): line for line in TABLE.read_text().splitlines() if line.startswith("| ")}
+    old = _rows()
     with multiprocessing.get_context("fork").Pool(jobs) as pool:
         before = recorded()
         rows = {name: pool.apply_async(_row, (name, before.get(name))) for name in names}

@@ -5,6 +5,7 @@ from typing import Any
 from corolistener.core.broken import Broken
 from corolistener.core.configuration.local_file import LocalFile
 from corolistener.core.fencing import proofs
+from corolistener.core.ledger import adopted
 from corolistener.core.mastership import differences, mastership
 from corolistener.core.membership import formation
 from corolistener.core.vms import departure, unlisted, watchdog
@@ -14,7 +15,10 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (formation, "_staying", lambda hellos, current: frozenset())
     ],
     "a broken node starves its watchdog": [(Broken, "quiet", property(lambda self: False))],
-    "a blank node names its VMs before it could write anything": [(unlisted, "named", lambda s: True)],
+    "a blank node names its VMs before it could write anything": [
+        (unlisted, "named", lambda s: True),
+        (adopted, "unstored", lambda s, node: False),
+    ],
     "a new node suspends VMs that no ledger knows": [(unlisted, "unknown", lambda s, name: False)],
     "corosync may run with more than the file says": [(LocalFile, "bump_version", lambda *_: None)],
     "other settings of members are not told": [(differences, "differences", lambda s: ())],

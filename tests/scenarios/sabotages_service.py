@@ -42,6 +42,7 @@ def _always_awaited(s: State, now: Instant) -> bool:
 SERVICE: dict[str, list[tuple[Any, str, Any]]] = {
     "a stop of the service has all the time it wants": [(service_limits, "overdue", lambda s, now: False)],
     "time proves that a node without a daemon has let go": [(mastership, "holder_excluded", _over_by_time)],
+    "the service never fails over": [(mastership, "holder_excluded", lambda s, node, now: False)],
     "a database is promoted without a proof": [(possible_holders, "_need_proofs", lambda s: None)],
     "nobody waits for a service that cannot be killed": [
         (service_limits, "may_last_ms", _grace_only),

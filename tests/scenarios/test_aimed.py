@@ -1,0 +1,35 @@
+"""Aimed runs (sim/aimed): a few seeds of each generator that are always the same, and some new ones."""
+
+import os
+
+import pytest
+
+from corolistener.sim import aimed, script
+from corolistener.sim.seeds import play
+
+from .runs import passes_aimed
+
+ALWAYS, FRESH = range(5), 25
+
+
+@pytest.mark.parametrize("aim", aimed.AIMS)
+def test_always(aim: str) -> None:
+    for seed in ALWAYS:
+        passes_aimed(aim, seed)
+
+
+@pytest.mark.parametrize("aim", aimed.AIMS)
+def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
+    plan, teller = aimed.draw(aim, 1), script.Teller()
+    for block in script.parse(plan.story(aim)).blocks:
+        teller.play(block.commands, block.line)
+    assert teller.w.told == play(plan).world.told
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("aim", aimed.AIMS)
+def test_fresh(aim: str) -> None:
+    """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
+    first = int.from_bytes(os.urandom(4), "big")
+    for seed in range(first, first + FRESH):
+        passes_aimed(aim, seed)

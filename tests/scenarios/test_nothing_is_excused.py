@@ -1,0 +1,92 @@
+"""The simulator hides nothing: it swallows no exception, its allowances expire, and random runs demand progress."""
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from corolistener.core.broken import Broken
+from corolistener.core.mastership import mastership
+from corolistener.core.mastership.duties import Duty
+from corolistener.core.recovery import relocation
+from corolistener.core.vms import reconciler
+from corolistener.sim import script
+from corolistener.sim.checkers import Violated
+from corolistener.sim.seeds import draw, play
+from corolistener.sim.vm_checkers import VmChecker
+
+from . import sabotages
+
+Tell = Callable[[str], object]
+
+
+@pytest.fixture
+def tell() -> Tell:
+    """Return a function that plays commands in a settled cluster. Node 1 is master, and node 3 has the VM `a`."""
+    teller = script.Teller()
+    teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n3", "settle"])
+    return lambda commands: teller.play(commands.split("; "))
+
+
+def test_an_exception_of_a_broken_core_ends_the_run(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Broken, "step", lambda self, event, now: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        tell("fault poisoned n2 one; advance 2s")
+
+
+def test_an_action_that_never_ends_does_not_excuse_a_wrong_record(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Duty, "end", lambda *_: True)
+    with pytest.raises(Violated, match="node 1 still does not know the state of its address"):
+        tell("address-gone n1; advance 110s")
+
+
+def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
+    due = Duty.due
+    monkeypatch.setattr(
+        Duty, "due", lambda self, wanted, now: (wanted or self.name.value != "address") and due(self, wanted, now)
+    )
+    with pytest.raises(Violated, match="node 1 keeps the cloud IP"):
+        tell("cut n1; advance 25s")
+
+
+def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reconciler, "_carry_out", lambda *_: None)
+    monkeypatch.setattr(VmChecker, "_known_since", lambda self, name, each: self.world.heap.now)  # the core claims not to know
+    with pytest.raises(Violated, match="a still runs on node 2 beside its other instance after"):
+        tell("vm start a on n2; advance 20s")
+
+
+def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
+    """This is a known gap (safety.md, rule 4), and no checker excuses it."""
+    with pytest.raises(Violated, match="the service runs on two nodes"):
+        tell("hang n1 service-stop; fault kills-fail n1 99; cut n1; advance 20s")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("where", "name", "instead", "finding"),
+    [
+        (mastership, "holder_excluded", lambda *_: False, "the service is not started"),
+        (relocation, "_relocate", lambda *_: {}, r"v\d is not started"),
+    ],
+    ids=["service", "vm"],
+)
+def test_random_runs_demand_a_takeover(
+    where: Any, name: str, instead: Any, finding: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(where, name, instead)
+    plans = (draw(seed, (3, 3), 1000, 4) for seed in range(30))
+    assert any(re.search(finding, play(plan).violation or "") for plan in plans if plan.outage)
+
+
+def test_a_changed_story_is_no_detection(tmp_path: Path) -> None:
+    story = tmp_path / "story.txt"
+    story.write_text("# The output is wrong, and no rule is violated.\n\nnodes 3\nboot\nsettle\n----\n(nothing)\n")
+    assert sabotages.told_by_story("no proof is needed", story) is None
+
+
+def test_a_core_that_fails_is_no_detection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sabotages.SABOTAGES, "fails", [(mastership, "act", lambda s, now: 1 / 0)])
+    assert sabotages.told("fails", "story takeover/master-dies") is None
