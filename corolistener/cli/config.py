@@ -183,9 +183,7 @@ def _pull(args: argparse.Namespace) -> int:
     own = Path(args.config or PATH)
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
-    found = pull(wanted)
-    if not args.source and any(each.id != found.local for each in found.answers) and found.result is Pulled.CURRENT:
-        found = _given_way(wanted, found)
+    found = _given_way(wanted, pull(wanted))
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
@@ -198,6 +196,8 @@ def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
     from corolistener.effects.outvoted import give_way
     from corolistener.effects.pull import Pulled
 
+    if wanted.source or found.result is not Pulled.CURRENT or all(each.id == found.local for each in found.answers):
+        return found
     versions = Versions(wanted.conf)
     if (lost := give_way(wanted, versions)) is None:
         return found
