@@ -16,6 +16,10 @@ if sys.flags.no_site:
     sys.path.append(__file__.rpartition("/corolistener/")[0])
     if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so the dependencies are Debian packages too
         sys.path.append("/usr/lib/python3/dist-packages")
+if "run" in sys.argv or "let-go" in sys.argv:
+    from corolistener.cli import haste
+
+    haste.hurry(sys.argv[1:])
 
 from corolistener.cli import main  # noqa: E402
 

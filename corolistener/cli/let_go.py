@@ -1,8 +1,13 @@
 """Release the cloud IP, lock files and service of a permanently stopped daemon. systemd runs this when the daemon exits."""
 
 import argparse
+import contextlib
 
+from corolistener.cli import place
 from corolistener.cli.verbs import Parser
+from corolistener.daemon import restart_job
+from corolistener.effects.held import Held, left
+from corolistener.errors import ConfigError
 
 
 def arguments(parser: Parser) -> None:
@@ -17,6 +22,18 @@ def run(args: argparse.Namespace) -> int:
 
     Return 1 if something could not be released, else 0.
     """
-    from corolistener.daemon import let_go
+    if args.after_stop and (held := _left(args.config)) is not None and restart_job.followed(held.invocation):
+        return 0
+    from corolistener.daemon import let_go  # slow, so a restart must not import it
 
-    return let_go.run(args.config, args.after_stop)
+    return let_go.run(args.config)
+
+
+def _left(config: str | None) -> Held | None:
+    """Return what the last daemon process has left. Load the settings only if the quick search finds nothing."""
+    with contextlib.suppress(ConfigError, ValueError):
+        if (held := left(place.run_directory(config))) is not None:
+            return held
+    from corolistener.daemon import last_good
+
+    return left(last_good.run_directory(config))

@@ -402,7 +402,7 @@ CATALOGUE: dict[str, Entry] = {
     "service-started": Entry(INFO, "The service has started."),
     "service-status-unknown": Entry(
         ERROR,
-        "The hook cannot determine whether the service is running.",
+        "The hook cannot determine whether the service is running, or is too slow for a restart of the daemon.",
         "Run the hook manually: `vmmgr_hooks/service status`.",
         fields=("why",),
     ),

@@ -1,17 +1,17 @@
 """`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety.md, rule 4).
 
 systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
-over. The command needs no settings, because the daemon has recorded in a file what must be released (effects/held).
+over (daemon/restart_job). The command needs no settings, because the daemon has recorded in a file what must be released
+(effects/held).
 """
 
 import asyncio
 import logging
 import os
 import select
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -34,9 +34,6 @@ from corolistener.errors import EffectError
 from corolistener.ids import Ticket
 from corolistener.wire import ring as wire
 
-UNIT = "corolistener.service"
-NEVER_AGAIN = ("2", "78")
-"""Exit statuses after which systemd does not start the daemon again (RestartPreventExitStatus=)."""
 SAYING_S = 5.0
 NO_TICKET = Ticket(0)
 
@@ -51,48 +48,13 @@ class Programs:
     relocate: str | None = None
 
 
-def run(path: str | None, after_stop: bool) -> int:
+def run(path: str | None) -> int:
     """Run `let-go`. Return the exit status 1 if the cloud IP, a lock or the service could not be released, and 0 otherwise."""
     directory = last_good.run_directory(path)
-    held = left(directory)
-    if held is None:
+    if left(directory) is None:
         _say("nothing to release: no cloud IP, lock or service is recorded, or a running daemon still manages them")
         return 0
-    if after_stop and not ended_for_good(os.environ, jobs(), held.invocation):
-        _say("the next daemon process takes over the cloud IP, the locks and the service")
-        return 0
     return 0 if let_go(directory) else 1
-
-
-def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
-    """Return True if no new daemon process will take over. Uses systemd's variables (systemd.exec(5), "SERVICE_RESULT").
-
-    - `waiting`: systemd's pending jobs, by unit.
-    - `took_over`: the invocation id of the last daemon process that recorded its duties.
-
-    A daemon process may exit before it has recorded its duties. If such a process failed, this counts as the second failure in
-    a row, so the next start would probably fail too. If such a process was stopped, systemd starts no new process.
-    """
-    job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
-    clean = environment.get("SERVICE_RESULT") == "success"
-    took = environment.get("INVOCATION_ID", "") == took_over
-    if job == "restart" and (clean or took):
-        return False
-    if job == "stop" or environment.get("SERVICE_RESULT") == "start-limit-hit":
-        return not (clean and took)
-    if environment.get("EXIT_CODE") == "exited" and status in NEVER_AGAIN:
-        return True
-    return not (clean or took)
-
-
-def jobs() -> dict[str, str]:
-    """Return systemd's pending jobs by unit; empty if systemd does not answer."""
-    words = ["systemctl", "list-jobs", "--no-legend", "--plain"]
-    try:
-        listed = subprocess.run(words, capture_output=True, text=True, timeout=2, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return {}
-    return {line[1]: line[2] for line in map(str.split, listed.stdout.splitlines()) if len(line) > 2}
 
 
 def let_go(directory: str) -> bool:

@@ -1,6 +1,6 @@
 """Gives real-time priority to the threads that must run on time to renew the lease."""
 
-import os
+import posix  # not `os`, because cli/haste needs this module before any slow import
 
 PRIORITY = 1
 """The real-time scheduling priority: above all ordinary processes, but far below corosync (99)."""
@@ -8,4 +8,4 @@ PRIORITY = 1
 
 def enter() -> None:
     """Give this thread real-time priority. Child threads and processes do not inherit the priority. Raises OSError."""
-    os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
+    posix.sched_setscheduler(0, posix.SCHED_RR | posix.SCHED_RESET_ON_FORK, posix.sched_param(PRIORITY))

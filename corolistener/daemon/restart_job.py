@@ -1,9 +1,15 @@
-"""Asks systemd whether a SIGTERM belongs to a restart of the unit, or to a stop."""
+"""Asks systemd whether another daemon process follows this one. Every restart waits for this module, so it imports little."""
 
 import os
 import subprocess
+from collections.abc import Mapping
 
 UNIT = "corolistener.service"
+NEVER_AGAIN = ("2", "78")
+"""Exit statuses after which systemd does not start the daemon again (RestartPreventExitStatus=)."""
+ALIVE_S, DEAD_S = 30.0, 2.0
+"""Timeouts for systemd's answer. A running daemon can wait for a busy systemd, and must: without an answer it would leave the
+cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
 
 
 def restart_job() -> bool:
@@ -11,12 +17,41 @@ def restart_job() -> bool:
 
     Returns False if systemd did not start this process (no INVOCATION_ID), or if systemd does not answer.
     """
-    if not os.environ.get("INVOCATION_ID"):
+    return bool(os.environ.get("INVOCATION_ID")) and jobs(ALIVE_S).get(UNIT) == "restart"
+
+
+def followed(took_over: str) -> bool:
+    """Return whether a new daemon process will take over from the process that has just exited. For ExecStopPost=."""
+    # A stop job is the worst case, so systemd is asked only if its answer can matter.
+    return not ended_for_good(os.environ, {UNIT: "stop"}, took_over) or not ended_for_good(os.environ, jobs(DEAD_S), took_over)
+
+
+def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
+    """Return True if no new daemon process will take over. Uses systemd's variables (systemd.exec(5), "SERVICE_RESULT").
+
+    - `waiting`: systemd's pending jobs, by unit.
+    - `took_over`: the invocation id of the last daemon process that recorded its duties.
+
+    A daemon process may exit before it has recorded its duties. If such a process failed, this counts as the second failure in
+    a row, so the next start would probably fail too. If such a process was stopped, systemd starts no new process.
+    """
+    job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
+    clean = environment.get("SERVICE_RESULT") == "success"
+    took = environment.get("INVOCATION_ID", "") == took_over
+    if job == "restart" and (clean or took):
         return False
+    if job == "stop" or environment.get("SERVICE_RESULT") == "start-limit-hit":
+        return not (clean and took)
+    if environment.get("EXIT_CODE") == "exited" and status in NEVER_AGAIN:
+        return True
+    return not (clean or took)
+
+
+def jobs(timeout_s: float) -> dict[str, str]:
+    """Return systemd's pending jobs by unit; empty if systemd does not answer."""
+    words = ["systemctl", "list-jobs", "--no-legend", "--plain"]
     try:
-        listed = subprocess.run(
-            ["systemctl", "list-jobs", "--no-legend", "--plain"], capture_output=True, text=True, timeout=2, check=False
-        )
+        listed = subprocess.run(words, capture_output=True, text=True, timeout=timeout_s, check=False)
     except (OSError, subprocess.TimeoutExpired):
-        return False
-    return any(words[1:3] == [UNIT, "restart"] for words in map(str.split, listed.stdout.splitlines()))
+        return {}
+    return {line[1]: line[2] for line in map(str.split, listed.stdout.splitlines()) if len(line) > 2}

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.config import Timing
-from corolistener.daemon import last_good, let_go, settings
+from corolistener.daemon import last_good, let_go, restart_job, settings
 from corolistener.effects import belongings
 from corolistener.effects.held import NAME, Claim, Held, left
 from corolistener.errors import ConfigError
@@ -136,7 +136,7 @@ CLEAN = {"SERVICE_RESULT": "success", "EXIT_CODE": "exited", "EXIT_STATUS": "0",
 YOUNG = {"SERVICE_RESULT": "success", "EXIT_CODE": "killed", "EXIT_STATUS": "TERM", "INVOCATION_ID": "b"}
 """The daemon is stopped before it takes over any duties. This happens with two quick restarts, or with a stop right after a
 crash."""
-RESTART, STOP = {let_go.UNIT: "restart"}, {let_go.UNIT: "stop"}
+RESTART, STOP = {restart_job.UNIT: "restart"}, {restart_job.UNIT: "stop"}
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ RESTART, STOP = {let_go.UNIT: "restart"}, {let_go.UNIT: "stop"}
     ],
 )
 def test_when_no_process_follows(environment: dict[str, str], jobs: dict[str, str], over: bool) -> None:
-    assert let_go.ended_for_good(environment, jobs, "a") is over
+    assert restart_job.ended_for_good(environment, jobs, "a") is over
 
 
 def test_the_program_lets_go_though_the_settings_are_broken(here: Path) -> None:

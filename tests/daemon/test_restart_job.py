@@ -42,3 +42,9 @@ def test_without_systemd_or_without_an_answer_it_is_a_farewell(systemctl: Path, 
     says(systemctl, "4711 corolistener.service restart running")
     monkeypatch.delenv("INVOCATION_ID")
     assert restart_job() is False, "systemd did not start this process"
+
+
+def test_a_slow_answer_of_systemd_does_not_turn_a_restart_into_a_farewell(systemctl: Path) -> None:
+    systemctl.write_text("#!/bin/sh\n/bin/sleep 2.5\necho '4711 corolistener.service restart running'\n")
+    systemctl.chmod(0o755)
+    assert restart_job() is True

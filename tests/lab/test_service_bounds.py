@@ -50,6 +50,23 @@ def test_the_master_goes_on_with_the_last_good_settings(make_cluster: MakeCluste
     settled(cluster, n4)
 
 
+def test_a_slow_status_hook_does_not_delay_a_restart(make_cluster: MakeCluster) -> None:
+    """The hook never answers. The new daemon goes on without it, as master with the same service."""
+    cluster = make_cluster(settings={"fencing": RESTARTS["fencing"] | {"restart_ms": 9000}}, **CALM, **SEED)
+    n2, n4, n8 = cluster.nodes
+    cluster.start_daemons()
+    settled(cluster, n4)
+    service, hook = n4.service_log(), n4.path("/etc/corolistener/service")
+    hook.write_text(hook.read_text().replace("    status)\n", "    status)\n        chrt -p $$ >/run/lab/policy; sleep 60\n"))
+    restart(n4)
+    n4.start_daemon()
+    wait_for(lambda: len(noted(n4, "lease-gained")) > 1, "the new daemon has a lease")
+    settled(cluster, n4)
+    assert not noted(n2, "absent") + noted(n8, "absent")
+    assert n4.service_log() == service
+    assert "SCHED_OTHER" in n4.path("/run/lab/policy").read_text(), "the hook has not inherited the daemon's priority"
+
+
 def test_without_good_settings_the_daemon_lets_go_and_says_so(make_cluster: MakeCluster) -> None:
     """Without last good settings the daemon releases what its predecessor held and exits with 78. The others do not wait."""
     cluster = make_cluster(settings=RESTARTS, **CALM, **SEED)
