@@ -19,6 +19,9 @@ from lab.waiting import wait_for
 CALM = {"token": 3000, "coefficient": 0}
 PATIENT = {"restart_ms": 30_000, "watchdog_timeout_ms": 60_000}
 LOCAL = "/var/lib/libvirt/web.img"
+PER_INSTANCE = """<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>
+<graphics type='vnc' autoport='yes'/><video><model type='none'/></video>"""
+"""Devices for which libvirt chooses a path or a port at each start."""
 
 
 @pytest.fixture(autouse=True)
@@ -53,7 +56,7 @@ def await_text(node: Node, text: str, name: str = "web") -> None:
 
 def await_lost(observer: Node, lost: Node) -> None:
     lost.power_off()
-    wait_for(lambda: noted(observer, "proven", node=lost.nodeid), f"{lost.name} is proven off")
+    wait_for(lambda: observer.cli("fence", lost.name, check=False).returncode == 0, f"{lost.name} is proven off")
 
 
 def test_an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not() -> None:
@@ -151,9 +154,8 @@ def test_saved_memory_is_neither_dropped_in_silence_nor_used_late() -> None:
         wait_for(lambda: 'generation="1"' in n3.hypervisor.virsh("dumpxml", "web"), "it has its label")
         n3.hypervisor.virsh("managedsave", "web")
         wait_for(lambda: "saved memory" in shown(n1)["advice"], "the cluster knows the saved memory")
-        n3.power_off()
-        wait_for(lambda: "--force" in refused(n1, "vm", "start", "web"), "a start is refused")
-        wait_for(lambda: n1.cli("fence", "n3", check=False).returncode == 0, "n3 is proven off")
+        await_lost(n1, n3)
+        assert "--force" in refused(n1, "vm", "start", "web")
         assert "--force" in refused(n1, "vm", "start", "web", "--on", "n1")
         n1.cli("vm", "start", "web", "--force", "--on", "n1")
         n3.power_on()
@@ -167,7 +169,7 @@ def test_a_transient_vm_migrates_and_fails_over() -> None:
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db"):
             made.cluster.storage.create_image(name)
-            n3.path("/tmp/vm.xml").write_text(domain_xml(name))
+            n3.path("/tmp/vm.xml").write_text(domain_xml(name).replace("<controller", f"{PER_INSTANCE}<controller", 1))
             n3.hypervisor.virsh("create", "/tmp/vm.xml")
         made.cared_for("web", "db")
         n1.cli("vm", "migrate", "db", "--to", "n2", timeout=300)

@@ -332,7 +332,7 @@ def test_a_change_that_libvirt_does_not_tell(qemu: Qemu, monkeypatch: pytest.Mon
             await eventually(lambda: qemu.told.instances[vm.name].vm.definition != before)
             text = qemu.told.texts[vm.name, qemu.told.instances[vm.name].vm.definition]
             assert b'<memory unit="KiB">32768</memory>' in text
-            assert qemu.told.instances[vm.name].vm.memory_kib == 16384, "what it has until it is started again"
+            assert qemu.told.instances[vm.name].vm.memory_kib == 32768, "a failover must find room for the new size"
 
     asyncio.run(story())
 
