@@ -32,9 +32,9 @@ DAMAGES: dict[str, Damage] = {
 
 
 @pytest.mark.usefixtures("machine_can")
-@pytest.mark.parametrize(("damage", "at"), [*((name, 3) for name in DAMAGES), ("lost-entry", 1)])
-def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int) -> None:
-    """The lab's short token lets corosync form a ring without n2 within 1.5 s. Node 1 is the master."""
+@pytest.mark.parametrize(("damage", "at", "by"), [*((name, 3, 1) for name in DAMAGES), ("lost-entry", 1, 3), ("key", 3, 3)])
+def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int, by: int) -> None:
+    """The file is damaged `at` one node and reloaded `by` a node. n1 is master. A ring without n2 could form within 1.5 s."""
     with vms() as made:
         nodes, n2, odd = made.cluster.nodes, made.node(2), made.node(at)
         made.start("db", n2)
@@ -44,7 +44,7 @@ def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int) -> None
         good = odd.corosync_conf
         odd.corosync_conf = damaged = DAMAGES[damage](good, n2)
         assert damaged != good
-        made.node(4 - at).run(["corosync-cfgtool", "-R"], check=False)
+        made.node(by).run(["corosync-cfgtool", "-R"], check=False)
 
         (line,) = wait_for(lambda: noted(odd, "config-outvoted"), "the node gives way")
         assert odd.path(re.findall(r"kept=(\S+)", line)[0]).read_text() == damaged
