@@ -93,7 +93,7 @@ def test_what_is_no_fault(text: str, why: str) -> None:
 
 
 def test_a_fault_waits_for_its_moment_and_ends() -> None:
-    played = Played(replace(draw(1), entries=()))
+    played = Played(replace(draw(1), entries=(), outage=""))
     world = played.world
     inject(world, Entry(0, "power-off", "it", (), 2000, "service-starting"))
     played.play()
