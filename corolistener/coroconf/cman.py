@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
+from corolistener.coroconf import powerless
 from corolistener.coroconf.edit import add_sections
 from corolistener.coroconf.facts import LINKS
-from corolistener.coroconf.powerless import is_powerless
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, decoded, parse
 from corolistener.coroconf.validate import PROVIDER, problems
@@ -25,6 +25,8 @@ OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "n
 """Keys that are not converted, because corosync 3 ignores them or interprets their values differently from cman."""
 SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
 """The log subsystems of OpenAIS that corosync 3 still has."""
+POWERLESS = powerless.POWERLESS
+"""Fence agents that do not power a node off. A method with such an agent is left out."""
 ADVICE = {
     "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
     "rm": "there is no rgmanager: see [vms], [cloud] and [service] in corolistener.toml(5)",
@@ -262,8 +264,8 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
         for call in [_call(work, device) for device in work.all("device", method)]:
             action = call.pop("action", call.pop("option", "reboot")).lower()
             devices.setdefault(frozenset(call.items()), (call, set()))[1].add(action)
-        if powerless := next((call["agent"] for call, _ in devices.values() if is_powerless(call["agent"])), ""):
-            work.notes.append(f"{which}: {powerless} does not switch the node off; use a watchdog, or `fence --confirm`")
+        if weak := next((call["agent"] for call, _ in devices.values() if powerless.is_powerless(call["agent"])), ""):
+            work.notes.append(f"{which}: {weak} does not switch the node off; use a watchdog, or `fence --confirm`")
         elif any(actions.isdisjoint(("off", "reboot")) for _, actions in devices.values()):
             work.notes.append(f"{which}: one of its devices has neither the action off nor reboot")
         else:

@@ -28,7 +28,7 @@ INDIRECT = {
         "locks-cleared": "removed aside failed",
     },
     "effects/service": {"database-taken": "moved", "service-started": "", "service-stopped": ""},
-    "effects/watchdog": {"watchdog": "mode identity timeout_ms asked_ms adopted kept stoppable unused"},
+    "effects/watchdog": {"watchdog": "mode identity timeout_ms asked_ms adopted kept stoppable unused idle"},
 }
 """Fields that a call site does not show, by their origin: the facts of an outcome, and fields that a wrapper adds.
 
