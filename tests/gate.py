@@ -26,7 +26,14 @@ STORIES = {
         "ledger a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human",
         "backup a_restored_state_directory_makes_no_vm_forgotten",
     ],
-    "fence agents": ["fence"],
+    "fence agents": ["fence", "fence_ipmi a_node_with_two_power_supplies_is_off_only_when_both_are"],
+    "watchdog of an idle node": ["idle_node"],
+    "definitions of VMs": [
+        "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",
+        "vms_definitions a_transient_vm_migrates_and_fails_over",
+    ],
+    "owners of images": ["ownership"],
+    "late migration": ["late_calls a_migration_arrives_on_a_node_that_was_fenced_and_has_booted"],
     "proofs": [
         "vms a_node_is_killed_and_its_agent_proves_it the_agent_hangs_and_the_watchdogs_deadline_proves_it",
         "vms without_a_proof_nothing_starts_until_an_operator_confirms",
