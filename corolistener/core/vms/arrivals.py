@@ -53,6 +53,7 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     if (instance.state, instance.pause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
         return False
     name = row.vm.name
-    if (source := member_reports.report_of(s, name, row.node)) is not None and (source.stuck or not source.generation):
-        return False
+    source = member_reports.report_of(s, name, row.node)
+    if source is not None and (source.stuck or (source.state is not None and not source.generation)):
+        return False  # the migration has failed, or a user has started the VM there again
     return instance.expected or (member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated)
