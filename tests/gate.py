@@ -33,6 +33,7 @@ STORIES = {
         "vms_definitions a_transient_vm_migrates_and_fails_over",
     ],
     "owners of images": ["ownership"],
+    "a damaged corosync.conf": ["damaged_file a_reload_of_a_damaged_file_fences_no_node"],
     "late migration": ["late_calls a_migration_arrives_on_a_node_that_was_fenced_and_has_booted"],
     "proofs": [
         "vms a_node_is_killed_and_its_agent_proves_it the_agent_hangs_and_the_watchdogs_deadline_proves_it",
