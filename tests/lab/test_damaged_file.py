@@ -31,8 +31,11 @@ DAMAGES: dict[str, Damage] = {
 }
 
 
+FIRST, *MORE = [*((name, 3, 1) for name in DAMAGES), ("lost-entry", 1, 3), ("key", 3, 3)]
+
+
 @pytest.mark.usefixtures("machine_can")
-@pytest.mark.parametrize(("damage", "at", "by"), [*((name, 3, 1) for name in DAMAGES), ("lost-entry", 1, 3), ("key", 3, 3)])
+@pytest.mark.parametrize(("damage", "at", "by"), [FIRST, *(pytest.param(*each, marks=pytest.mark.long) for each in MORE)])
 def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int, by: int) -> None:
     """The file is damaged `at` one node and reloaded `by` a node. n1 is master. A ring without n2 could form within 1.5 s."""
     with vms() as made:
