@@ -45,6 +45,8 @@ STATUS: dict[str, Any] = {
             "eligible": True,
             "why": [],
             "unable": None,
+            "fences": None,
+            "watchdog_ms": None,
         }
         for node, ip, role, priority in (
             (7, "172.31.224.72", "M", 100),

@@ -22,6 +22,7 @@ INDIRECT = {
         "address-held": "kept prefix unannounced removed_from",
         "address-dropped": "removed_from absent",
     },
+    "effects/confdist": {"config-outvoted": "nodes kept corosync"},
     "effects/lockfiles": {
         "lock-taken": "kept aside empty",
         "lock-released": "removed aside absent",
