@@ -21,6 +21,8 @@ def test_a_message_that_breaks_every_node_resets_none() -> None:
         for name, node in (("web", n1), ("db", n3)):
             made.start(name, node)
         before = {node.name: node.hypervisor.processes() for node in made.cluster.nodes}
+        told = [list(node.dog.told) for node in (n1, n3)]  # n2 is idle, and has stopped its watchdog
+        assert [each[-1] for each in told] == [f"armed {WATCHDOG_MS}"] * 2
         n2.cli("panic", "--reason", POISON, check=False)
         for node in made.cluster.nodes:
             [line] = wait_for(lambda node=node: noted(node, "invariant-broken"), f"{node.name} decides nothing any more")[:1]  # type: ignore[misc]
@@ -33,9 +35,7 @@ def test_a_message_that_breaks_every_node_resets_none() -> None:
             return still and all(node.on and node.hypervisor.processes() == before[node.name] for node in made.cluster.nodes)
 
         stays(quiet, "suspended with their memory, and no node is reset", WATCHDOG_MS / 1000 + 3)
-        for node in made.cluster.nodes:
-            assert node.dog is not None
-            assert node.dog.told == [f"armed {WATCHDOG_MS}"], "fed all the time"
+        assert [node.dog.told for node in (n1, n3)] == told, "fed all the time"
 
         ran = len(made.witness.intervals("db", "running"))
         n3.hypervisor.virsh("resume", "db")
