@@ -232,14 +232,13 @@ def test_a_resume_that_nobody_waits_for_counts_as_running(qemu: Qemu) -> None:
                 domain, resume = qemu.domain(vm), asyncio.create_task(qemu.resume(vm))
                 await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED, "libvirt asks QEMU")
                 resume.cancel()
-                suspend = asyncio.create_task(qemu.suspend(vm))
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(asyncio.shield(suspend), 2)
+                assert (await qemu.suspend(vm)).result is Result.FAILED
                 qemu.effect_._look_at(vm.name)
                 await qemu.see(vm, RUNNING, 1)
             finally:
                 os.kill(pid, signal.SIGCONT)
-            assert (await suspend).result is Result.DONE
+            await eventually(lambda: domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING, "the resume has returned")
+            assert (await qemu.suspend(vm)).result is Result.DONE
             assert qemu.domain(vm).state()[0] == libvirt.VIR_DOMAIN_PAUSED
             await qemu.see(vm, SUSPENDED, 1)
 
