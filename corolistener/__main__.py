@@ -17,13 +17,13 @@ if sys.flags.no_site:
     if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so the dependencies are Debian packages too
         sys.path.append("/usr/lib/python3/dist-packages")
 if "run" in sys.argv or "let-go" in sys.argv:
-    from corolistener.cli import haste
+    from corolistener.cli import restart_priority
 
-    haste.hurry(sys.argv[1:])
+    restart_priority.hurry(sys.argv[1:])
 
 from corolistener.cli import main  # noqa: E402
 
 status = main()
-if detached := sys.modules.get("corolistener.effects.hanging_call"):
+if detached := sys.modules.get("corolistener.host.threads"):
     detached.abandon(status)
 sys.exit(status)

@@ -53,7 +53,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
-        if item.path.parent.name == "lab":
+        if item.path.is_relative_to(Path(__file__).with_name("lab")):
             gate.mark(item)
 
 

@@ -9,4 +9,5 @@ LAB = Path(__file__).with_name("lab")
 
 def test_every_story_of_the_gate_exists():
     named = IN_GATE | {(file, "") for file in GUESTS}
-    assert [(file, name) for file, name in named if f"def {name}{'(' * bool(name)}" not in (LAB / file).read_text()] == []
+    texts = {path.name: path.read_text() for path in LAB.rglob("test_*.py")}
+    assert [(file, name) for file, name in named if f"def {name}{'(' * bool(name)}" not in texts[file]] == []

@@ -60,7 +60,14 @@ def test_with_a_daemon_only_the_c_part_of_socket_is_imported(tmp_path: Path) -> 
     with serving(str(tmp_path / "run"), Told()):
         modules, out = started(main, "-l", "--config", settings(tmp_path))
     assert out.count("joined") == 3
-    rooms = {"corolistener", "corolistener.errors", "corolistener.cli", "corolistener.cli.listing", "corolistener.cli.place"}
+    rooms = {
+        "corolistener",
+        "corolistener.errors",
+        "corolistener.cli",
+        "corolistener.cli.common",
+        "corolistener.cli.common.listing",
+        "corolistener.cli.common.run_directory",
+    }
     assert modules - bare == {*rooms, "_socket"}
 
 
@@ -70,7 +77,9 @@ def test_with_a_daemon_no_c_library_is_opened(tmp_path: Path) -> None:
     assert (status, out.count('"joined"')) == (0, 3)
     assert not modules & HEAVY
     assert not [name for name in modules if name.startswith(BINDINGS)]
-    assert not [name for name in modules if name.startswith(("corolistener.daemon", "corolistener.effects"))]
+    assert not [
+        name for name in modules if name.startswith(("corolistener.daemon", "corolistener.effects", "corolistener.settings"))
+    ]
 
 
 def test_without_a_daemon_the_bindings_are_all_there_is(tmp_path: Path) -> None:

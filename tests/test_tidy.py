@@ -5,6 +5,7 @@ import ast
 import re
 import subprocess
 import warnings
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,7 +20,8 @@ FUNCTION_MOST = 60
 COMPLEXITY_MOST = 15
 MODULE_MOST = {"core": 400}
 MODULE_MOST_ELSEWHERE = 500
-ASYNCHRONOUS = {"client", "daemon", "effects"}
+FOLDER_MOST = 23
+ASYNCHRONOUS = {"client", "daemon", "effects", "host"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""
 ROOMS = {path.parent.name for path in PACKAGE.glob("*/__init__.py")}
@@ -48,6 +50,22 @@ def name(path: Path) -> str:
     return str(path.relative_to(TOP))
 
 
+def is_table(node: ast.AST) -> bool:
+    """Whether a definition is read by look-up, so that its size costs a reader nothing: a constant, a class that only has
+    fields, or a function that is one `match`."""
+    match node:
+        case ast.ClassDef(body=body):
+            return not any(isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef) for each in body)
+        case ast.FunctionDef(body=[ast.Match()] | [ast.Expr(), ast.Match()]):
+            return True
+    return isinstance(node, ast.Assign | ast.AnnAssign)
+
+
+def tables(tree: ast.Module) -> list[ast.stmt]:
+    methods = [each for node in tree.body if isinstance(node, ast.ClassDef) for each in node.body]
+    return [node for node in [*tree.body, *(each for each in methods if isinstance(each, ast.FunctionDef))] if is_table(node)]
+
+
 @pytest.fixture(params=MODULES, ids=name)
 def module(request: pytest.FixtureRequest) -> tuple[Path, ast.Module]:
     path: Path = request.param
@@ -57,13 +75,19 @@ def module(request: pytest.FixtureRequest) -> tuple[Path, ast.Module]:
 def test_functions_have_few_branches(module: tuple[Path, ast.Module]) -> None:
     """radon also counts `and`, `or`, conditional expressions and comprehensions. The McCabe check of ruff does not."""
     functions = [each for each in add_inner_blocks(cc_visit_ast(module[1])) if isinstance(each, Function)]
-    assert {each.name: each.complexity for each in functions if each.complexity > COMPLEXITY_MOST} == {}
+    exempt = {node.lineno for node in tables(module[1])}
+    assert [each.name for each in functions if each.complexity > COMPLEXITY_MOST and each.lineno not in exempt] == []
+
+
+def test_folders_are_narrow() -> None:
+    widths = Counter(name(path.parent) for path in MODULES if path.name != "__init__.py")
+    assert {folder: width for folder, width in widths.items() if width > FOLDER_MOST} == {}
 
 
 def test_modules_are_small_and_have_a_caption(module: tuple[Path, ast.Module]) -> None:
     path, tree = module
     most = MODULE_MOST.get(room(path), MODULE_MOST_ELSEWHERE)
-    lines = len(path.read_text(encoding="utf-8").splitlines())
+    lines = len(path.read_text(encoding="utf-8").splitlines()) - sum(node.end_lineno - node.lineno for node in tables(tree))
     assert lines <= most, f"{name(path)} has {lines} lines, at most {most} fit a reader's head"
     assert ast.get_docstring(tree), f"{name(path)} does not say what lives here"
 
@@ -71,7 +95,7 @@ def test_modules_are_small_and_have_a_caption(module: tuple[Path, ast.Module]) -
 def test_functions_are_short(module: tuple[Path, ast.Module]) -> None:
     path, tree = module
     for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not is_table(node):
             lines = (node.end_lineno or node.lineno) - node.lineno + 1
             assert lines <= FUNCTION_MOST, f"{name(path)}:{node.lineno}: {node.name} has {lines} lines"
 

@@ -1,6 +1,6 @@
 """Documents the JSON keys of the commands that replace cman_tool. cli/json_keys includes these entries."""
 
-from corolistener.cli import render
+from corolistener.cli.common import render
 from corolistener.cli.json_types import ARRAY, OBJECT, Key, Keys, Output
 
 VERSIONS: Keys = {

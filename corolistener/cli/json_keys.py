@@ -4,7 +4,8 @@ cli/json_page generates the manual page corolistener-json(7) from this module. t
 their types against real output.
 """
 
-from corolistener.cli import json_cman, render, vm_words
+from corolistener.cli import json_cman
+from corolistener.cli.common import render, vm_text
 from corolistener.cli.json_types import ARRAY, LINES, OBJECT, Key, Keys, Output
 from corolistener.core.placement import obstacles
 
@@ -166,7 +167,7 @@ VM: Keys = {
     "live": Key("boolean", "True: the VM moves by live migration. False: it is shut down and started on the target node."),
     "on": Key("boolean", "Whether the VM should run."),
     "state": Key("string", "running, suspended, starting, none (no instance), in-doubt, or lost (its node is lost)."),
-    "pause": Key("string", "Why the VM is suspended. Empty if it is not, or the reason is unknown.", vm_words.PAUSES),
+    "pause": Key("string", "Why the VM is suspended. Empty if it is not, or the reason is unknown.", vm_text.PAUSES),
     "frozen": Key("string", "Why the cluster makes no decisions about the VM, or an empty string."),
     "owed": Key("boolean", "True if the VM should be running, but no node is starting it."),
     "why": Key(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.cli.json_keys import OBJECTS, OUTPUTS
 from corolistener.cli.json_types import Keys
-from corolistener.daemon.log_pages import escaped
+from corolistener.logs.pages import escaped
 
 INTRODUCTION = """\
 Many commands of

@@ -3,10 +3,10 @@
 import argparse
 import contextlib
 
-from corolistener.cli import place
-from corolistener.cli.verbs import Parser
-from corolistener.daemon import restart_job
-from corolistener.effects.held import Held, left
+from corolistener.cli.common import run_directory
+from corolistener.cli.common.parser import Parser
+from corolistener.daemon.process import restart_job
+from corolistener.effects.service.held import Held, left
 from corolistener.errors import ConfigError
 
 
@@ -32,8 +32,8 @@ def run(args: argparse.Namespace) -> int:
 def _left(config: str | None) -> Held | None:
     """Return what the last daemon process has left. Load the settings only if the quick search finds nothing."""
     with contextlib.suppress(ConfigError, ValueError):
-        if (held := left(place.run_directory(config))) is not None:
+        if (held := left(run_directory.run_directory(config))) is not None:
             return held
-    from corolistener.daemon import last_good
+    from corolistener.settings import last_good
 
     return left(last_good.run_directory(config))

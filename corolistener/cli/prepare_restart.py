@@ -2,8 +2,8 @@
 
 import argparse
 
-from corolistener.cli import ask
-from corolistener.cli.verbs import Parser
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser
 
 
 def arguments(parser: Parser) -> None:
@@ -12,6 +12,6 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Prepare the daemon for a restart, print how much time the new daemon process has to start, and return 0."""
-    answer = ask.request(args.config, "prepare-restart", {})
+    answer = session.request(args.config, "prepare-restart", {})
     print(f"prepared: the new daemon process has {answer['restart_ms']} ms to start; nothing is released until then")
     return 0

@@ -5,7 +5,7 @@ import contextlib
 import gc
 from pathlib import Path
 
-from corolistener.cli.verbs import Parser
+from corolistener.cli.common.parser import Parser
 
 
 def arguments(parser: Parser) -> None:

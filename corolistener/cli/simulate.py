@@ -12,17 +12,17 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import groupby
 
-from corolistener.cli.render import REASON
-from corolistener.cli.verbs import EX_USAGE, Parser, complain, exclude, redaction
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude, redaction
+from corolistener.cli.common.render import REASON
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.log_codes import Note
-from corolistener.effects import text_files
 from corolistener.errors import ConfigError
-from corolistener.sim import seeds
+from corolistener.host import text_files
+from corolistener.sim.faults.vms import VMS_MOST
 from corolistener.sim.heap import collect_seldom
-from corolistener.sim.script import Block, Teller, parse, shown
-from corolistener.sim.vm_faults import VMS_MOST
-from corolistener.sim.world import World
+from corolistener.sim.runs import seeds
+from corolistener.sim.runs.script import Block, Teller, parse, shown
+from corolistener.sim.world.world import World
 from corolistener.wire import former, redact
 
 NODES_LEAST, NODES_MOST = 2, 30

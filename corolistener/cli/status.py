@@ -6,8 +6,8 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from corolistener.cli import ask, render, vm_words
-from corolistener.cli.verbs import Parser
+from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
 
@@ -21,10 +21,10 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the status and return 0. Raises ClientError if the daemon cannot be reached."""
-    with ask.reader(args.config) as daemon:
+    with session.reader(args.config) as daemon:
         status = fetch(daemon)
     if args.json:
-        ask.tell_state(status, True)
+        session.tell_state(status, True)
         print(json.dumps(status, indent=2))
     else:
         print("\n".join(lines(status)))
@@ -124,20 +124,20 @@ def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
-    names, state = vm_words.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
+    names, state = vm_text.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
     yield "membership", f"{state}; {info['members']} of {len(names)} nodes are members, generation {info['generation']}"
     blocked = "" if info["quorate"] else f", {render.coloured('Activity blocked', render.RED)}"
     votes = f"{info['votes']} of {info['expected']} expected, this node has {info['node_votes']}"
     yield "votes", f"{votes}, quorum {info['quorum']}{blocked}"
     for node in info["voteless"]:
-        yield "no vote", f"{vm_words.called(names, node)}: `corolistener votes 1 --node {node}` gives it one"
+        yield "no vote", f"{vm_text.called(names, node)}: `corolistener votes 1 --node {node}` gives it one"
     if len(info["addresses"]) > 1:
         yield "addresses", " ".join(info["addresses"])
     for label, key in (("flags", "flags"), ("ports bound", "ports")):
         if info[key]:
             yield label, " ".join(map(str, info[key]))
     for node, awaited in info["awaits"].items():
-        yield "disallowed", f"{vm_words.called(names, int(node))}: {render.word(render.AWAITS, awaited)}"
+        yield "disallowed", f"{vm_text.called(names, int(node))}: {render.word(render.AWAITS, awaited)}"
 
 
 def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
@@ -174,7 +174,7 @@ def _config(status: dict[str, Any]) -> str:
 
 def _ledger(ledger: dict[str, Any]) -> str:
     """Show the ledger's version and the number of VMs in it. If a majority has not stored the ledger, show the reason."""
-    text = f"version {ledger['version']}, {vm_words.count(ledger['placements'])} placed"
+    text = f"version {ledger['version']}, {vm_text.count(ledger['placements'])} placed"
     if ledger.get("doubt"):  # an older daemon does not send this key
         text += f"; this node is no witness: {ledger['doubt']}"
     if ledger.get("waits"):
@@ -198,7 +198,7 @@ def _owed(debt: dict[str, Any], quorate: bool) -> str:
     if debt.get("agent_said"):
         proof += f"; its fence agent failed: {debt['agent_said']}"
     away = "is gone" if quorate else "this node does not reach"
-    return f"{vm_words.count(debt['vms'])} of node {debt['node']}, which {away}; {proof}"
+    return f"{vm_text.count(debt['vms'])} of node {debt['node']}, which {away}; {proof}"
 
 
 def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
@@ -207,13 +207,13 @@ def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
     if states:
         yield "VMs", ", ".join(states)
     for why, number in sorted(vms["owed"].items()):
-        yield "owed", f"{vm_words.count(number)}: {render.word(render.OWED, why)}"
-    names = vm_words.names_of(vms["nodes"])
+        yield "owed", f"{vm_text.count(number)}: {render.word(render.OWED, why)}"
+    names = vm_text.names_of(vms["nodes"])
     for each in vms["nodes"]:
         if (maintenance := each["maintenance"]) is not None:
             how = "leaves" if maintenance["leaving"] else "drained" if maintenance["drained"] else "given no VMs"
             by = f", by {maintenance['by']}" if maintenance["by"] else ""
-            yield "maintenance", f"{vm_words.called(names, each['id'])}: {how}{by}; {vm_words.count(each['vms'])} there"
+            yield "maintenance", f"{vm_text.called(names, each['id'])}: {how}{by}; {vm_text.count(each['vms'])} there"
 
 
 def nodes(status: dict[str, Any]) -> Iterator[str]:

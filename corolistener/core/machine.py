@@ -11,7 +11,7 @@ from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, mastership, service_limits
-from corolistener.core.membership import admission, belonging, carriage, connectivity, recount, view_changes
+from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, vm_requests
@@ -27,6 +27,7 @@ from corolistener.core.protocol.events import (
     ConfirmAsked,
     CorosyncConfigVersion,
     CorosyncLost,
+    CorosyncReloaded,
     Defined,
     DefinitionSeen,
     DefinitionsListed,
@@ -41,6 +42,8 @@ from corolistener.core.protocol.events import (
     LeaveAsked,
     LedgerAsked,
     LedgerRecalled,
+    Linked,
+    LinksSurveyed,
     Listed,
     Probed,
     QuorumChanged,
@@ -52,7 +55,6 @@ from corolistener.core.protocol.events import (
     VotesCounted,
     WatchdogArmed,
 )
-from corolistener.core.protocol.link_events import CorosyncReloaded, Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
@@ -87,7 +89,7 @@ class Core(Questions):
             reactions.take(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
         quiet, before = pass_gate.changes_nothing(s, event), pass_gate.looked_at(s)
         self._take_in(event, now)
-        carriage.notice_stall(s, now)
+        transport.notice_stall(s, now)
         if quiet and before == pass_gate.looked_at(s) and pass_gate.at_rest(s, now):
             self._beat(now)
             self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
@@ -128,9 +130,9 @@ class Core(Questions):
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
                 self._of_corosync(event, now)
             case BadMessage(sender, why):
-                carriage.bad_message(s, sender, why)
+                transport.bad_message(s, sender, why)
             case SendingLost() | Speaking():
-                reactions.take(s, carriage.carried(s, event, now), now)
+                reactions.take(s, transport.carried(s, event, now), now)
             case HoldingsFound() | Probed() | CorosyncConfigVersion() | WatchdogArmed() | Linked() | LinksSurveyed():
                 self._told(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
@@ -202,7 +204,9 @@ class Core(Questions):
                 ability.probed(s, event, now)
             case CorosyncConfigVersion():
                 s.recount.started(event)
-                s.local_file.loaded(0 if belonging.foreign(s) else event.version)  # another cluster's version means nothing
+                s.local_file.loaded(
+                    0 if cluster_identity.foreign(s) else event.version
+                )  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms):
                 watchdog.armed(s, timeout_ms)
             case Linked(nodes):

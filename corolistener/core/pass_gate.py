@@ -11,12 +11,13 @@ from corolistener.core.protocol.events import (
     Event,
     Finished,
     InstanceChanged,
+    Linked,
+    LinksSurveyed,
     Listed,
     Speaking,
     TimePassed,
     WatchdogArmed,
 )
-from corolistener.core.protocol.link_events import Linked, LinksSurveyed
 from corolistener.core.protocol.messages import (
     Append,
     ConfigContent,

@@ -1,8 +1,8 @@
 """`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety.md, rule 4).
 
 systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
-over (daemon/restart_job). The command needs no settings, because the daemon has recorded in a file what must be released
-(effects/held).
+over (daemon/process/restart_job). The command needs no settings, because the daemon has recorded in a file what must be
+released (effects/service/held).
 """
 
 import asyncio
@@ -22,16 +22,16 @@ from corolistener.core.protocol.messages import DutiesReleased
 from corolistener.core.protocol.reasons import Reason
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
-from corolistener.daemon import last_good
-from corolistener.daemon.clock import boot_id
-from corolistener.daemon.membership import GROUP
-from corolistener.daemon.notes import STDERR, for_journal, journal_reads
+from corolistener.daemon.process.clock import boot_id
+from corolistener.daemon.process.log import STDERR, for_journal, journal_reads
+from corolistener.daemon.ring.membership import GROUP
 from corolistener.effects.addresses.cloud import Addresses
-from corolistener.effects.held import NAME, Held, left
-from corolistener.effects.lockfiles import LockFiles
-from corolistener.effects.service import Service
+from corolistener.effects.service.held import NAME, Held, left
+from corolistener.effects.service.lockfiles import LockFiles
+from corolistener.effects.service.service import Service
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket
+from corolistener.settings import last_good
 from corolistener.wire import ring as wire
 
 SAYING_S = 5.0

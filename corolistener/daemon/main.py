@@ -17,31 +17,35 @@ from corolistener.core.model.config import Cluster
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import cman, conf_edits, kept_uri, last_good, let_go, realtime, stale_config_hint, start
-from corolistener.daemon import settings as settings_module
-from corolistener.daemon.control import ControlServer
-from corolistener.daemon.history import History
-from corolistener.daemon.links import RecentLinks, Survey
-from corolistener.daemon.node import Node
-from corolistener.daemon.notes import Log
-from corolistener.daemon.operators import Operators
-from corolistener.daemon.restart_job import restart_job
-from corolistener.daemon.sdnotify import Notifier, take_kept
-from corolistener.daemon.services import Services
-from corolistener.daemon.settings import Settings
-from corolistener.daemon.shutdown import Shutdown
-from corolistener.daemon.vm_effects import WATCHDOG
-from corolistener.effects import places, state_lock
-from corolistener.effects.confstore import Versions
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.keys import AUTHKEY
-from corolistener.effects.pull_server import PullServer
-from corolistener.effects.rotation import Keyring
+from corolistener.daemon import let_go, start
+from corolistener.daemon.control.server import ControlServer
+from corolistener.daemon.node import conf_edits, kept_uri, stale_config_hint
+from corolistener.daemon.node.history import History
+from corolistener.daemon.node.node import Node
+from corolistener.daemon.node.vm_effects import WATCHDOG
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.process.restart_job import restart_job
+from corolistener.daemon.process.sdnotify import Notifier, take_kept
+from corolistener.daemon.programs.services import Services
+from corolistener.daemon.requests import cman
+from corolistener.daemon.requests.operators import Operators
+from corolistener.daemon.requests.shutdown import Shutdown
+from corolistener.effects.fencing.watchdog import Device
+from corolistener.effects.fencing.watchdog_device import DeviceFile
+from corolistener.effects.keys.keys import AUTHKEY
+from corolistener.effects.keys.rotation import Keyring
+from corolistener.effects.peer.links import RecentLinks, Survey
+from corolistener.effects.peer.pull_server import PullServer
+from corolistener.effects.state import directories, state_lock
 from corolistener.effects.store import sharing
-from corolistener.effects.watchdog import Device
-from corolistener.effects.watchdog_device import DeviceFile
 from corolistener.errors import ConfigError, CorolistenerError
+from corolistener.host import realtime
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
+from corolistener.settings import last_good
+from corolistener.settings import schema as settings_module
+from corolistener.settings.schema import Settings
 
 SWITCH_S = 0.0005
 """Python's thread switch interval in seconds: how long another thread can keep the GIL while the event loop waits. The default
@@ -82,7 +86,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     try:
         if corrected is not None:
             log.say("state-directory-mended", path=settings.paths.state, why=corrected)
-        for planted, why in places.planted(settings.paths.state, settings.locks.directory):
+        for planted, why in directories.planted(settings.paths.state, settings.locks.directory):
             log.say("planted", path=planted, why=why)
         device = watchdog if watchdog is not None else DeviceFile(settings.fencing.watchdog_device)
         settings = kept_uri.with_uri(settings, me, log)

@@ -15,15 +15,15 @@ from corolistener.coroconf.tree import parse
 from corolistener.corosync.cmap import Cmap
 from corolistener.corosync.errors import CsError
 from corolistener.daemon import let_go
-from corolistener.daemon.notes import Log
-from corolistener.daemon.sdnotify import Notifier
-from corolistener.daemon.settings import Settings
-from corolistener.effects import places, state_format
-from corolistener.effects.confstore import Versions
-from corolistener.effects.hanging_call import started
-from corolistener.effects.local_node import node_here
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.process.sdnotify import Notifier
+from corolistener.effects.state import directories, state_format
 from corolistener.errors import MissingError
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.local_node import node_here
+from corolistener.host.threads import started
 from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
 
 AGAIN_S = 0.3
 ANSWER_S = 1.0
@@ -71,9 +71,9 @@ def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
 
 
 def _here(settings: Settings) -> Here:
-    corrected = places.prepare_state(settings.paths.state)
+    corrected = directories.prepare_state(settings.paths.state)
     state_format.require(settings.paths.state)
-    places.require_run(settings.paths.run)
+    directories.require_run(settings.paths.run)
     return Here(*find_local_node(settings), corrected)
 
 

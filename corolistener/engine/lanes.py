@@ -11,9 +11,12 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
+    BackgroundAction,
     CancelFence,
+    DisarmWatchdog,
     DropAddress,
     EditVm,
+    FollowDatabase,
     KillService,
     MarkVm,
     MigrateVm,
@@ -27,8 +30,6 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
-from corolistener.core.protocol.service_actions import BackgroundAction, FollowDatabase
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 

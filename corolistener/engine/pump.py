@@ -20,7 +20,7 @@ from corolistener.core.protocol.messages import Message
 from corolistener.engine.journal import Journal
 from corolistener.engine.lanes import DEADLINES_MS, Lane
 from corolistener.engine.ports import Cancel, Effect, Finish, Ring, Teller
-from corolistener.engine.speech import Heard, Speech
+from corolistener.engine.transport import Heard, Speech
 from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, Ticket
 from corolistener.wire.ring import sendable

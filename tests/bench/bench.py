@@ -15,7 +15,7 @@ from bench import clients, cost, database, history, install, place, planner, swa
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
-from corolistener.sim.large import opens_within, started
+from corolistener.sim.runs.large import opens_within, started
 
 STOPWATCH = Path(__file__).with_name("stopwatch.py")
 FORBIDDEN = ("asyncio", "dataclasses", "libvirt", "logging", "msgspec", "pyroute2", "sqlalchemy")

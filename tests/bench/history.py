@@ -16,13 +16,13 @@ from daemon.chronicled import Chronicled
 from lab.node import daemon_argv
 
 from bench.figures import Figure
-from corolistener.daemon import realtime
 from corolistener.daemon.main import SWITCH_S
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.reader import Reader, Wanted
 from corolistener.effects.store.record import Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.errors import EffectError
+from corolistener.host import realtime
 
 RATE, BUSY_S, QUICK_BUSY_S = 5000, 20.0, 1.0
 EVENTS, QUICK_EVENTS, DAYS = 1_000_000, 10_000, 30

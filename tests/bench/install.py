@@ -10,7 +10,7 @@ from pathlib import Path
 from lab import pcs
 from lab.cluster import CHECKOUT, Cluster, Host, wait_for
 from lab.host import ROOT
-from lab.test_install import CLOUD_IP, commands, install, invitation
+from lab.install.test_install import CLOUD_IP, commands, install, invitation
 
 from bench.figures import Figure
 

@@ -24,10 +24,10 @@ Type = Callable[..., Typed]
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extend the timeouts of about a second for local answers, which a loaded machine exceeds. Tests of hangs set their own."""
-    of_check = ("check.FILES_S", "check.RING_S", "check.ALL_S", "check.DAEMON_S")
-    for name in (*of_check, "check_host.PATIENCE_S", "check_vms.PATIENCE_S", "listing.PATIENCE_S"):
+    of_check = ("checks.check.FILES_S", "checks.check.RING_S", "checks.check.ALL_S", "checks.check.DAEMON_S")
+    for name in (*of_check, "checks.host.PATIENCE_S", "checks.vms.PATIENCE_S", "common.listing.PATIENCE_S"):
         monkeypatch.setattr(f"corolistener.cli.{name}", 60)
-    monkeypatch.setattr("corolistener.effects.corosync_check.LIMIT_S", 60)
+    monkeypatch.setattr("corolistener.effects.config.corosync_check.LIMIT_S", 60)
 
 
 @pytest.fixture

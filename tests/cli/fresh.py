@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 from daemon.serving import STATUS
 
-from corolistener.cli import hooks
-from corolistener.effects import certificates, keys, units
-from corolistener.effects.local_node import own_addresses
+from corolistener.cli.hooks import hooks
+from corolistener.effects.keys import certificates, keys
+from corolistener.host import systemd
+from corolistener.host.local_node import own_addresses
 
 DISTRIBUTIONS = b"""totem {
 	version: 2
@@ -29,7 +30,7 @@ def prepare(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keys, "AUTHKEY", root / "authkey")
     monkeypatch.setattr(certificates, "PKI", root / "pki")
     monkeypatch.setattr(hooks, "DIRECTORY", str(root / "libvirt/hooks"))
-    monkeypatch.setattr(units, "SYSTEMD", root / "no-systemd")
+    monkeypatch.setattr(systemd, "SYSTEMD", root / "no-systemd")
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS)
 
 

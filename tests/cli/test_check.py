@@ -9,13 +9,15 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import check, check_fencing, check_ring, check_vms
-from corolistener.cli.findings import Finding, Found, Ring
+from corolistener.cli.checks import check, ring
+from corolistener.cli.checks import fencing as check_fencing
+from corolistener.cli.checks import vms as check_vms
+from corolistener.cli.checks.findings import Finding, Found, Ring
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.corosync.errors import LibraryUnavailable
-from corolistener.daemon.settings import Agent, Cluster, Fencing, Locks, Service, Settings, Vms
+from corolistener.settings.schema import Agent, Cluster, Fencing, Locks, Service, Settings, Vms
 
 from .conftest import Type
 
@@ -105,7 +107,7 @@ def test_everything_is_looked_at_even_without_corosync(typed: Type, root: Path, 
     def ask() -> Ring:
         raise LibraryUnavailable("cmap_initialize", 2)
 
-    monkeypatch.setattr(check_ring, "ask", ask)
+    monkeypatch.setattr(ring, "ask", ask)
     (root / "corosync.conf").write_text(CONF)
     got = typed("check")
     topics = {line[9:].split(":")[0] for line in got.out.splitlines()}
@@ -137,26 +139,26 @@ def test_corosync_may_run_another_cluster() -> None:
 
 @pytest.mark.parametrize(("cmap", "level"), [(members(3, 3, 3), "ok"), (members(3, 3, 2), "error"), (members(4, 4), "warning")])
 def test_all_nodes_run_with_the_version_of_the_file(cmap: dict[str, object], level: str) -> None:
-    assert levels(check_ring.versions(found(cmap=cmap))) == [level]
+    assert levels(ring.versions(found(cmap=cmap))) == [level]
 
 
 def test_who_has_left_does_not_count() -> None:
     cmap = members(3, 2)
     cmap["runtime.members.2.status"] = "left"
-    assert levels(check_ring.versions(found(cmap=cmap))) == ["ok"]
+    assert levels(ring.versions(found(cmap=cmap))) == ["ok"]
 
 
 def test_the_sums_with_corosyncs_timers() -> None:
     # These values come from the example in safety.md.
     cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980}
-    texts = [finding.text for finding in check_ring.times(found(cmap=cmap))]
+    texts = [finding.text for finding in ring.times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")
     assert "within 7130 ms" in texts[1]
     assert "within 18130 ms" in texts[2]
 
 
 def test_the_sums_with_the_files_timers() -> None:
-    assert next(check_ring.times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
+    assert next(ring.times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
 
 
 @pytest.mark.parametrize(
@@ -171,12 +173,12 @@ def test_the_sums_with_the_files_timers() -> None:
 )
 def test_how_long_an_outage_for_all_may_be(fencing: Fencing, said: str) -> None:
     settings = Settings(fencing=fencing, vms=Vms(uri="qemu:///system"))
-    assert said in [finding.text for finding in check_ring.times(found(settings))][-1]
-    assert said not in " ".join(finding.text for finding in check_ring.times(found(Settings(fencing=fencing))))
+    assert said in [finding.text for finding in ring.times(found(settings))][-1]
+    assert said not in " ".join(finding.text for finding in ring.times(found(Settings(fencing=fencing))))
 
 
 def test_a_lease_that_is_too_short_is_an_error() -> None:
-    [finding] = check_ring.times(found(Settings(path="/x.toml", fencing=Fencing(lease_ms=3000), lines={"fencing.lease_ms": 7})))
+    [finding] = ring.times(found(Settings(path="/x.toml", fencing=Fencing(lease_ms=3000), lines={"fencing.lease_ms": 7})))
     assert (finding.level, finding.path, finding.line) == ("error", "/x.toml", 7)
 
 

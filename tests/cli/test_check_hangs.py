@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli import check, check_ring, findings
-from corolistener.cli.findings import SILENT, Check, Finding, Found, run_all
-from corolistener.daemon.settings import Settings
-from corolistener.effects import names
+from corolistener.cli.checks import check, findings, ring
+from corolistener.cli.checks.findings import SILENT, Check, Finding, Found, run_all
+from corolistener.host import resolver
+from corolistener.settings.schema import Settings
 
 from .conftest import Type
 from .test_check import CONF, found
@@ -75,11 +75,11 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
         listening.listen()
     monkeypatch.setattr(check, "RING_S", 0.1)
     monkeypatch.setattr(check, "ALL_S", 4)  # longer than the checks that do not hang, shorter than the client's timeout
-    monkeypatch.setattr(check.check_host, "PATIENCE_S", 0.1)
-    monkeypatch.setattr(names.resolved, "__defaults__", (LIMIT_S,))
-    monkeypatch.setattr(check_ring, "ask", hang)
+    monkeypatch.setattr(check.host, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(resolver.resolved, "__defaults__", (LIMIT_S,))
+    monkeypatch.setattr(ring, "ask", hang)
     monkeypatch.setattr(socket, "getaddrinfo", hang)
-    monkeypatch.setattr(check.check_host, "SYSTEMD", root)
+    monkeypatch.setattr(check.host, "SYSTEMD", root)
     monkeypatch.setenv("PATH", str(root), prepend=":")
     (root / "systemctl").write_text("#!/bin/sh\nexec sleep 60\n")
     (root / "systemctl").chmod(0o755)

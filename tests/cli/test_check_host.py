@@ -8,9 +8,9 @@ import pytest
 from effects.conffiles import make_read_only, mount_small
 from effects.conftest import in_mounts_of_its_own
 
-from corolistener.cli import check_host
-from corolistener.cli.findings import Finding, Found
-from corolistener.daemon.settings import Cluster, Settings
+from corolistener.cli.checks import host
+from corolistener.cli.checks.findings import Finding, Found
+from corolistener.settings.schema import Cluster, Settings
 
 from .test_check import found
 
@@ -24,7 +24,7 @@ FOUND = Found(Settings(), None, None)
 
 
 def room(path: Path) -> tuple[str, str]:
-    [finding] = check_host.room("state", str(path), FOUND)
+    [finding] = host.room("state", str(path), FOUND)
     return finding.level, finding.text
 
 
@@ -49,11 +49,11 @@ def test_room(tmp_path: Path) -> None:
 
 
 def test_a_directory_that_does_not_exist_yet(tmp_path: Path) -> None:
-    assert list(check_host.room("state", str(tmp_path / "none"), FOUND)) == []
+    assert list(host.room("state", str(tmp_path / "none"), FOUND)) == []
 
 
 def replaceable(path: Path) -> list[Finding]:
-    return list(check_host.replaceable(found(Settings(cluster=Cluster(corosync_conf=str(path))))))
+    return list(host.replaceable(found(Settings(cluster=Cluster(corosync_conf=str(path))))))
 
 
 @needs_root
@@ -86,7 +86,7 @@ def test_a_file_that_is_protected(tmp_path: Path) -> None:
 def shown(ours: str = "", corosync: str = "", after: str = AFTER) -> str:
     """Return the output of `systemctl show` for both units. Lines in `ours` and `corosync` replace the normal ones."""
     units = []
-    for name, lines in ((check_host.UNIT, ours), (check_host.COROSYNC, corosync)):
+    for name, lines in ((host.UNIT, ours), (host.COROSYNC, corosync)):
         usual = {"Id": name, "Before": "shutdown.target", "Wants": WANTS, "After": f"basic.target {after}"}
         usual |= {"LoadState": "loaded", "UnitFileState": "enabled", "NeedDaemonReload": "no"}
         usual |= dict(line.split("=", 1) for line in lines.splitlines())
@@ -108,5 +108,5 @@ def shown(ours: str = "", corosync: str = "", after: str = AFTER) -> str:
     ],
 )
 def test_units(output: str, level: str, word: str) -> None:
-    [finding] = check_host.judged(output, SHIPPED)
+    [finding] = host.judged(output, SHIPPED)
     assert (finding.level, word in finding.text) == (level, True), finding.text

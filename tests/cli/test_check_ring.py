@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli import check_ring
-from corolistener.cli.findings import Finding, Ring, Votes
+from corolistener.cli.checks import ring
+from corolistener.cli.checks.findings import Finding, Ring, Votes
 from corolistener.core.model.config import ConfigId
-from corolistener.daemon.settings import Agent, Settings
-from corolistener.effects.pull import Answered, Pulled, PullResult
+from corolistener.effects.peer.pull import Answered, Pulled, PullResult
 from corolistener.ids import NodeId
+from corolistener.settings.schema import Agent, Settings
 
 from .test_check import CONF, found
 
@@ -39,12 +39,12 @@ def said(findings: object) -> list[tuple[str, str]]:
 )
 def test_quorum(votes: Votes, level: str, word: str) -> None:
     there = found(cmap={})
-    [(got, text)] = said(check_ring.quorum(type(there)(there.settings, there.document, there.facts, Ring({}, votes))))
+    [(got, text)] = said(ring.quorum(type(there)(there.settings, there.document, there.facts, Ring({}, votes))))
     assert (got, word in text) == (level, True)
 
 
 def test_without_an_answer_nothing_is_said_of_quorum() -> None:
-    assert said(check_ring.quorum(found())) == said(check_ring.quorum(found(cmap={}))) == []
+    assert said(ring.quorum(found())) == said(ring.quorum(found(cmap={}))) == []
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_without_an_answer_nothing_is_said_of_quorum() -> None:
     ],
 )
 def test_the_version_of_corosync(version: Any, changes: str, authentic: bool, level: str, word: str) -> None:
-    finding = check_ring._judged(version, changes, authentic)
+    finding = ring._judged(version, changes, authentic)
     assert (finding.level, word in finding.text) == (level, True), finding.text
 
 
@@ -70,14 +70,14 @@ def test_the_corosync_that_is_installed(tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / "corosync").write_text("#!/bin/sh\necho \"Corosync Cluster Engine, version '3.1.7'\"\n")
     (tmp_path / "corosync").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(check_ring, "CHANGES", tmp_path / "changes.gz")
+    monkeypatch.setattr(ring, "CHANGES", tmp_path / "changes.gz")
     (tmp_path / "changes.gz").write_bytes(gzip.compress(DEBIAN.encode()))
-    assert [level for level, _ in said(check_ring.program(found()))] == ["ok"]
+    assert [level for level, _ in said(ring.program(found()))] == ["ok"]
     (tmp_path / "changes.gz").write_bytes(b"no gzip")
-    assert [level for level, _ in said(check_ring.program(found()))] == ["error"]
+    assert [level for level, _ in said(ring.program(found()))] == ["error"]
     (tmp_path / "corosync").write_text("#!/bin/sh\nexec sleep 60\n")
     with pytest.raises(subprocess.TimeoutExpired):
-        said(check_ring.program(found()))
+        said(ring.program(found()))
 
 
 def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,10 +87,10 @@ def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))]
 
     def told(*agents: Agent) -> list[str]:
-        return [text for _, text in said(check_ring.names(found(Settings(agents=agents), conf=conf)))]
+        return [text for _, text in said(ring.names(found(Settings(agents=agents), conf=conf)))]
 
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-    monkeypatch.setattr(check_ring, "HOSTS", tmp_path / "hosts")
+    monkeypatch.setattr(ring, "HOSTS", tmp_path / "hosts")
     conf = CONF.replace("127.0.0.1", "here").replace("203.0.113.4", "far")
     (tmp_path / "hosts").write_text("192.0.2.1 here.example here # far\n")
     [text] = told()
@@ -112,9 +112,9 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def told(*answers: Answered, failures: tuple[tuple[str, str], ...] = ()) -> list[Finding]:
         result = PullResult(Pulled.CURRENT, ConfigId(3, "a"), answers, failures)
-        monkeypatch.setattr(check_ring, "compare", lambda _: result)
+        monkeypatch.setattr(ring, "compare", lambda _: result)
         joined = {f"runtime.members.{node}.{key}": value for node in (2, 4, 8) for key, value in (("status", "joined"),)}
-        return list(check_ring.others(found(cmap=joined)))
+        return list(ring.others(found(cmap=joined)))
 
     assert [str(each) for each in told(answered(4, 0.0), answered(8, -1.5))] == [
         "ok       clock: in sync with the nodes that responded: 4, 8"

@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import check_safety
+from corolistener.cli.checks import permissions
 from corolistener.coroconf.tree import parse
-from corolistener.daemon.settings import Agent, Cluster, Locks, Paths, Service, Settings, Vms
+from corolistener.settings.schema import Agent, Cluster, Locks, Paths, Service, Settings, Vms
 
 from .conftest import Type
 
 
 def said(settings: Settings) -> list[str]:
-    return [f"{level} {topic}: {path}: {text}" for level, topic, text, path in check_safety._programs(settings)]
+    return [f"{level} {topic}: {path}: {text}" for level, topic, text, path in permissions._programs(settings)]
 
 
 def test_programs_and_corosync_conf_that_others_can_write(tmp_path: Path) -> None:
@@ -45,7 +45,7 @@ WITH_VMS = Settings(vms=Vms(uri="qemu:///system"))
 
 def ring(totem: str, settings: Settings = WITH_VMS) -> list[tuple[str, str]]:
     document = parse((TOTEM % "".join(f"\t{line}\n" for line in totem.splitlines())).encode())
-    return [(level, text) for level, topic, text, _ in check_safety.look(settings, document) if topic == "ring"]
+    return [(level, text) for level, topic, text, _ in permissions.look(settings, document) if topic == "ring"]
 
 
 @pytest.mark.parametrize(
@@ -84,20 +84,20 @@ def test_a_ring_in_clear_is_a_warning_and_an_error_where_vms_are_managed(totem: 
 
 
 def migration(settings: Settings) -> list[tuple[str, str]]:
-    return [(level, text) for level, topic, text, _ in check_safety.look(settings, None) if topic == "migration"]
+    return [(level, text) for level, topic, text, _ in permissions.look(settings, None) if topic == "migration"]
 
 
 def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pki, conf = tmp_path / "pki", tmp_path / "qemu.conf"
-    monkeypatch.setattr(check_safety, "PKI", str(pki))
-    monkeypatch.setattr(check_safety, "PKI_MIGRATE", str(tmp_path / "migrate"))
-    monkeypatch.setattr(check_safety, "QEMU_CONF", str(conf))
+    monkeypatch.setattr(permissions, "PKI", str(pki))
+    monkeypatch.setattr(permissions, "PKI_MIGRATE", str(tmp_path / "migrate"))
+    monkeypatch.setattr(permissions, "QEMU_CONF", str(conf))
     [(level, text)] = migration(WITH_VMS)
     assert level == "warning"
     assert text.startswith("ca-cert.pem, server-cert.pem, server-key.pem, client-cert.pem, client-key.pem missing")
     assert "migrate_tls = false in [vms]" in text
     pki.mkdir()
-    for name in check_safety.CERTIFICATES:
+    for name in permissions.CERTIFICATES:
         (pki / name).touch()
     assert migration(WITH_VMS) == [("ok", f"the certificates of QEMU are in {pki}")]
     (pki / "client-key.pem").unlink()
@@ -106,15 +106,15 @@ def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert migration(Settings(vms=Vms(uri="xen:///"))) == []
     assert migration(Settings()) == []
     (tmp_path / "migrate").mkdir()
-    assert check_safety.certificates(str(conf)) == str(tmp_path / "migrate")
+    assert permissions.certificates(str(conf)) == str(tmp_path / "migrate")
     conf.write_text('#migrate_tls_x509_cert_dir = "/a"\ndefault_tls_x509_cert_dir = "/b"\n')
-    assert check_safety.certificates(str(conf)) == "/b"
+    assert permissions.certificates(str(conf)) == "/b"
     conf.write_text('default_tls_x509_cert_dir = "/b"\n migrate_tls_x509_cert_dir="/c"\n')
-    assert check_safety.certificates(str(conf)) == "/c"
+    assert permissions.certificates(str(conf)) == "/c"
 
 
 def places(settings: Settings) -> list[str]:
-    return [f"{level} {path}: {text}" for level, topic, text, path in check_safety.look(settings, None) if topic == "places"]
+    return [f"{level} {path}: {text}" for level, topic, text, path in permissions.look(settings, None) if topic == "places"]
 
 
 def test_places_that_others_can_write(tmp_path: Path) -> None:

@@ -13,7 +13,10 @@ from pathlib import Path
 import pytest
 from lab.cluster import TUNED, cannot
 
-from corolistener.cli import config, hooks, node, verbs, vm
+from corolistener.cli import verbs
+from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import config, node
+from corolistener.cli.vms import vm
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import parse

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from daemon.serving import Answer, Told
 
-from corolistener.effects.pull import Pull, Pulled, PullResult
+from corolistener.effects.peer.pull import Pull, Pulled, PullResult
 from corolistener.errors import RequestRefused
 
 from .conftest import Type
@@ -222,8 +222,8 @@ def test_a_token_comes_by_standard_input_or_a_file_of_its_own(
         asked.append(wanted.token)
         return PullResult(Pulled.CURRENT, None)
 
-    monkeypatch.setattr("corolistener.effects.pull.pull", pull)
-    monkeypatch.setattr("corolistener.cli.render.pulled", lambda *_: "")
+    monkeypatch.setattr("corolistener.effects.peer.pull.pull", pull)
+    monkeypatch.setattr("corolistener.cli.common.render.pulled", lambda *_: "")
     words = ("config", "pull", "--from", "127.0.0.1")
     monkeypatch.setattr("sys.stdin", io.StringIO("abcd\nrest\n"))
     assert typed(*words, "--token", "-") == (0, "\n", "")

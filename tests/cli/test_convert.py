@@ -1,6 +1,6 @@
 """Tests how `convert` translates a cluster.conf and reports unsupported parts.
 
-tests/lab/test_votes.py starts real nodes with the converted files.
+tests/lab/membership/test_votes.py starts real nodes with the converted files.
 """
 
 import json
@@ -10,7 +10,7 @@ import pytest
 
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import settings
+from corolistener.settings import schema
 
 from .conftest import Type
 
@@ -35,7 +35,7 @@ def test_nodes_links_totem_and_logging_are_carried_over(typed: Type) -> None:
 def test_methods_that_switch_a_node_off_become_agents(typed: Type, root: Path) -> None:
     """A fence method with two power supplies becomes a group, because the node runs on while one supply is on."""
     (root / "new.toml").write_text(typed("convert", str(EXAMPLE), "--only", "settings").out)
-    found = settings.load(str(root / "new.toml"))
+    found = schema.load(str(root / "new.toml"))
     assert (found.control.shutdown_timeout_ms, found.fencing.start_grace_s) == (7000, 20)
     assert [(agent.nodes, agent.then, dict(agent.options)) for agent in found.agents] == [
         ((1,), "on", {"ipaddr": "pdu-a", "login": "apc", "passwd": 'se"cr\\et', "port": "1"}),
@@ -61,7 +61,7 @@ def test_a_method_with_several_devices(typed: Type, root: Path, devices: tuple[t
     (root / "cluster.conf").write_text(EXAMPLE.read_text().replace(both, calls))
     got = typed("convert", str(root / "cluster.conf"), "--only", "settings")
     (root / "new.toml").write_text(got.out)
-    assert [agent.then for agent in settings.load(str(root / "new.toml")).agents if agent.group] == kept
+    assert [agent.then for agent in schema.load(str(root / "new.toml")).agents if agent.group] == kept
     assert ("fence method 'both' of node 2 is left out" in got.err) == (not kept)
 
 
@@ -70,7 +70,7 @@ def test_a_duration_is_limited_to_what_the_daemon_accepts(typed: Type, root: Pat
     (root / "cluster.conf").write_text(EXAMPLE.read_text().replace(old, new))
     got = typed("convert", str(root / "cluster.conf"), "--only", "settings")
     (root / "new.toml").write_text(got.out)
-    settings.load(str(root / "new.toml"))
+    schema.load(str(root / "new.toml"))
     assert " becomes " in got.err
 
 

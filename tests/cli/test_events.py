@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.view import RingId
-from corolistener.daemon.settings import load
 from corolistener.effects.store.record import Limits, Moment, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.ids import NodeId
+from corolistener.settings.schema import load
 
 from .conftest import Type
 from .test_config import CONF

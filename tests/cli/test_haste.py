@@ -1,4 +1,5 @@
-"""Only the programs of a restart take real-time priority before their imports, and a restart imports little (cli/haste)."""
+"""Only the programs of a restart take real-time priority before their imports, and a restart imports little
+(cli/restart_priority)."""
 
 import os
 import subprocess
@@ -7,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import haste
-from corolistener.effects import held
+from corolistener.cli import restart_priority
+from corolistener.effects.service import held
 
 
 @pytest.fixture
@@ -23,18 +24,18 @@ def config(tmp_path: Path) -> str:
 
 
 def test_only_a_restart_is_urgent(config: str) -> None:
-    assert haste.HELD == held.NAME
-    assert haste.restarting(["--config", config, "run"])
-    assert haste.restarting(["let-go", "--after-stop", f"--config={config}"])
-    assert not haste.restarting(["vm", "start", "run", "--config", config])
+    assert restart_priority.HELD == held.NAME
+    assert restart_priority.restarting(["--config", config, "run"])
+    assert restart_priority.restarting(["let-go", "--after-stop", f"--config={config}"])
+    assert not restart_priority.restarting(["vm", "start", "run", "--config", config])
     Path(config).with_name(held.NAME).unlink()
-    assert not haste.restarting(["--config", config, "run"])
+    assert not restart_priority.restarting(["--config", config, "run"])
 
 
 def test_between_two_daemons_let_go_loads_neither_the_core_nor_the_settings(config: str) -> None:
     words = [sys.executable, "-X", "importtime", "-m", "corolistener", "--config", config, "let-go", "--after-stop"]
     environment = {**os.environ, "SERVICE_RESULT": "success", "INVOCATION_ID": "a"}
     done = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=60, check=True)
-    assert "corolistener.effects.held" in done.stderr
-    assert not [name for name in ("asyncio", "corolistener.core", "corolistener.daemon.settings") if name in done.stderr]
+    assert "corolistener.effects.service.held" in done.stderr
+    assert not [name for name in ("asyncio", "corolistener.core", "corolistener.settings.schema") if name in done.stderr]
     assert Path(config).with_name(held.NAME).exists()

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import hooks
-from corolistener.cli.hooks import MARK
-from corolistener.effects.managed_list import NAME, keep
+from corolistener.cli.hooks import hooks
+from corolistener.cli.hooks.hooks import MARK
 from corolistener.effects.vm.domain_xml import writable
+from corolistener.effects.vm.managed_list import NAME, keep
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import VmName
 

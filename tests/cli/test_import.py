@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import import_
+from corolistener.cli.setup import import_
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.effects import rivals
+from corolistener.host import other_managers
 
 from .conftest import Type
 from .fresh import contents, own_address, prepare, status
@@ -25,7 +25,7 @@ __all__ = ["member"]
 def running(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Set up a machine with a hand-written corosync.conf for two nodes."""
     prepare(root, monkeypatch)
-    monkeypatch.setattr(rivals, "PROXMOX", root / "resources.cfg")
+    monkeypatch.setattr(other_managers, "PROXMOX", root / "resources.cfg")
     monkeypatch.setattr(import_, "PROXMOX", root / "pve.conf")
     (root / "corosync.conf").write_bytes(by_hand())
 
@@ -120,8 +120,8 @@ def test_what_would_harm_is_refused(typed: Type, root: Path) -> None:
 
 def test_an_address_that_pacemaker_holds_is_named(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The test process stands in for the running Pacemaker daemon."""
-    monkeypatch.setattr(rivals, "PACEMAKER", root / "cib.xml")
-    monkeypatch.setattr(rivals, "DAEMON", Path("/proc/self/comm").read_text().strip())
+    monkeypatch.setattr(other_managers, "PACEMAKER", root / "cib.xml")
+    monkeypatch.setattr(other_managers, "DAEMON", Path("/proc/self/comm").read_text().strip())
     given = '<instance_attributes><nvpair name="ip" value="192.0.2.10"/></instance_attributes>'
     (root / "cib.xml").write_text(f'<cib><primitive id="vip" type="IPaddr2">{given}</primitive></cib>')
     got = typed("import", "--dry-run")

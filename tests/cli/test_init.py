@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import founding
+from corolistener.cli.setup import steps
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
-from corolistener.daemon import settings
 from corolistener.errors import RequestRefused
+from corolistener.settings import schema
 from corolistener.wire.pull import PORT
 
 from .conftest import Type
@@ -161,14 +161,14 @@ def test_the_answers_are_written_where_the_shipped_file_explains_them(tmp_path: 
         ("vms", "shared_storage"): ["/srv/vms", "rbd"],
     }
     path = tmp_path / "new.toml"
-    text = founding.settings_text(path, wanted)
+    text = steps.settings_text(path, wanted)
     assert text is not None
     path.write_bytes(text)
-    found = settings.load(str(path))
+    found = schema.load(str(path))
     assert (found.cloud.ip, found.cloud.mask, found.cloud.device) == ("192.0.2.10", "24", "br7")
     assert (found.service.unit, found.vms.uri) == ("web.service", "qemu:///system")
     assert found.vms.shared_storage == ("/srv/vms", "rbd")
-    assert text.count(b"\n") == Path(settings.shipped("conf/corolistener.toml")).read_bytes().count(b"\n")
-    assert founding.settings_text(path, {}) is None
+    assert text.count(b"\n") == Path(schema.shipped("conf/corolistener.toml")).read_bytes().count(b"\n")
+    assert steps.settings_text(path, {}) is None
     with pytest.raises(RequestRefused, match=r"set \[cloud\] ip there"):
-        founding.settings_text(path, {("cloud", "ip"): "192.0.2.11"})
+        steps.settings_text(path, {("cloud", "ip"): "192.0.2.11"})

@@ -12,12 +12,13 @@ from daemon.chronicled import Chronicled
 from daemon.simulated import simulated
 
 from corolistener.cli import json_page
+from corolistener.cli.common.parser import Parser
 from corolistener.cli.json_keys import OBJECTS, OUTPUTS
 from corolistener.cli.json_types import Key, Keys
-from corolistener.cli.verbs import VERBS, Parser, module_of
+from corolistener.cli.verbs import VERBS, module_of
 from corolistener.client import connect
 from corolistener.ids import NodeId
-from corolistener.sim.cluster import world
+from corolistener.sim.runs.cluster import world
 
 from .conftest import Type
 from .test_config import CONF

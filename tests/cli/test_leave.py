@@ -1,4 +1,4 @@
-"""Tests the refusals, the dry run and the file renaming of `leave`. tests/lab/test_leave.py removes a real node."""
+"""Tests the refusals, the dry run and the file renaming of `leave`. tests/lab/install/test_leave.py removes a real node."""
 
 from pathlib import Path
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli import leave
+from corolistener.cli.setup import leave
 
 from .conftest import Type
 from .fresh import contents, prepare, status

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 from daemon.serving import STATUS, Told
 
-from corolistener.cli import render, status
+from corolistener.cli import status
+from corolistener.cli.common import render
 from corolistener.core.model.config import ProofKind
-from corolistener.daemon.control import Peer
-from corolistener.daemon.operators import _name
+from corolistener.daemon.control.server import Peer
+from corolistener.daemon.requests.operators import _name
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.requests import reason_in
 

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 from daemon.serving import STATUS, Told
 
-from corolistener.cli import json_keys, listing, place, unaided
+from corolistener.cli import json_keys
+from corolistener.cli.common import list_from_corosync, listing, run_directory
 from corolistener.client import connect_admin
-from corolistener.daemon import settings
+from corolistener.settings import schema
 from corolistener.wire import listing as wire_listing
 from corolistener.wire.control import frames as control
 from corolistener.wire.listing import KEYS, table
@@ -84,9 +85,9 @@ def test_no_field_touches_its_neighbour() -> None:
 def test_neither_daemon_nor_corosync(typed: Type, monkeypatch: pytest.MonkeyPatch) -> None:
     class Nobody:
         def __init__(self) -> None:
-            raise unaided.LibraryUnavailable("cmap_initialize", 2)
+            raise list_from_corosync.LibraryUnavailable("cmap_initialize", 2)
 
-    monkeypatch.setattr(unaided, "Cmap", Nobody)
+    monkeypatch.setattr(list_from_corosync, "Cmap", Nobody)
     got = typed("-l")
     assert (got.status, got.out, got.err.count("\n")) == (1, "", 1)
     assert "no daemon at" in got.err
@@ -138,16 +139,16 @@ def test_what_counts_as_a_plain_list(words: list[str], wanted: object) -> None:
 def test_the_run_directory_is_found_without_reading_all_settings(tmp_path: Path, text: str, directory: str) -> None:
     path = tmp_path / "x.toml"
     path.write_text(text)
-    assert place.run_directory(str(path)) == directory
+    assert run_directory.run_directory(str(path)) == directory
 
 
 def test_what_is_said_twice_is_said_alike() -> None:
-    assert place.RUN_DIRECTORY == control.RUN_DIRECTORY == settings.Paths().run
-    assert place.PATH == settings.PATH
-    assert list(unaided.UNKNOWN) == list(STATUS)
+    assert run_directory.RUN_DIRECTORY == control.RUN_DIRECTORY == schema.Paths().run
+    assert run_directory.PATH == schema.PATH
+    assert list(list_from_corosync.UNKNOWN) == list(STATUS)
     assert set(STATUS) == {key for key in json_keys.STATUS if "." not in key and "[" not in key}
     keys = set(STATUS["nodes"][0])
-    assert set(unaided._row(1, "", True)) == keys
+    assert set(list_from_corosync._row(1, "", True)) == keys
     assert set(KEYS) <= keys
     assert control.encode({"id": 1, "verb": "status", "args": {"table": True}}) == listing.REQUEST
     assert control.encode({"id": 1, "ok": {"table": "x"}})[4:] == listing.HEAD + b"x" + listing.TAIL

@@ -8,8 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import config, hooks, node, verbs, vm
-from corolistener.daemon import settings
+from corolistener.cli import verbs
+from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import config, node
+from corolistener.cli.vms import vm
+from corolistener.settings import schema
 
 MAN = Path(__file__).parents[2] / "docs/man"
 
@@ -65,7 +68,7 @@ def test_every_verb_action_and_option_is_described() -> None:
 
 def test_every_setting_is_described_with_its_default() -> None:
     page = plain("corolistener.toml.5")
-    for table, kind in {**settings.TABLES, **{f"[{name}]": kind for name, kind in settings.ELEMENTS.items()}}.items():
+    for table, kind in {**schema.TABLES, **{f"[{name}]": kind for name, kind in schema.ELEMENTS.items()}}.items():
         section = page[page.index(f".SS [{table}]") :]
         for key in fields(kind):
             line = re.search(rf"^\.BR {key.name} +\((.*)\)$", section, re.M)

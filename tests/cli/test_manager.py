@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from daemon.serving import Told
 
-from corolistener.cli.manager import Host, hosts
+from corolistener.cli.hooks.vmmanager import Host, hosts
 
 from .conftest import Type
 from .test_config import CONF

@@ -10,7 +10,8 @@ import pytest
 from daemon.serving import STATUS, Told, serving
 from daemon.simulated import simulated
 
-from corolistener.cli import nodes, watch
+from corolistener.cli.cman import nodes
+from corolistener.cli.common import watch
 
 from .conftest import Type
 

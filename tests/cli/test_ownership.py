@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import ownership
-from corolistener.daemon.settings import Settings, Vms
+from corolistener.cli.checks import ownership
+from corolistener.settings.schema import Settings, Vms
 
 from .test_check import found
 

@@ -1,5 +1,5 @@
-"""The table of ports: what is in it, and how `check`, `init` and `join` verify it. tests/lab/test_join_fails.py has a real
-firewall."""
+"""The table of ports: what is in it, and how `check`, `init` and `join` verify it. tests/lab/install/test_join_fails.py has a
+real firewall."""
 
 import socket
 from collections.abc import Iterator
@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import ports
-from corolistener.cli.findings import OK, WARNING
+from corolistener.cli.checks import ports
+from corolistener.cli.checks.findings import OK, WARNING
 from corolistener.coroconf.tree import parse
-from corolistener.daemon.settings import Cluster, Settings, Vms
-from corolistener.effects import certificates, reach
-from corolistener.effects.reach import Reached
+from corolistener.effects.keys import certificates
 from corolistener.errors import RequestRefused
+from corolistener.host import reach
+from corolistener.host.reach import Reached
+from corolistener.settings.schema import Cluster, Settings, Vms
 
 from .test_check import CONF, found
 

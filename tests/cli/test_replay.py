@@ -8,7 +8,7 @@ import pytest
 
 from corolistener.cli import main
 from corolistener.ids import NodeId
-from corolistener.sim.cluster import world
+from corolistener.sim.runs.cluster import world
 
 
 @pytest.fixture

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 from daemon.serving import STATUS, Told
 
-from corolistener.cli import render, status
+from corolistener.cli import status
+from corolistener.cli.common import render
 from corolistener.core.configuration.transaction import Stage
 from corolistener.core.mastership.election import Ineligible
 from corolistener.core.model.lifecycle import Mode, Phase

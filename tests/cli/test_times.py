@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from corolistener.cli import events, why
-from corolistener.cli.times import moment
-from corolistener.cli.verbs import Parser
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.history import events, why
+from corolistener.cli.history.times import moment
 
 NOW = datetime(2026, 1, 31, 23, 15, 22, tzinfo=UTC)
 

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.cli import config, place
+from corolistener.cli.common import run_directory
+from corolistener.cli.setup import config
 from corolistener.core.model.config import CloudAddress
 from corolistener.coroconf import cman, edit
 from corolistener.coroconf.tree import parse
-from corolistener.daemon import settings, settings_reader
 from corolistener.errors import ConfigError
+from corolistener.settings import reader, schema
 
 from .conftest import Type
 
@@ -43,15 +44,15 @@ def written(path: Path, content: str | bytes) -> str:
 
 def address_from(tmp_path: Path, vmmgr: str | bytes) -> CloudAddress | None:
     conf = written(tmp_path / "vmmgr.conf", vmmgr)
-    return settings.load(written(tmp_path / "toml", f'[vmmgr]\nconf = "{conf}"\n')).address
+    return schema.load(written(tmp_path / "toml", f'[vmmgr]\nconf = "{conf}"\n')).address
 
 
 @saved
 def test_settings(tmp_path: Path, save: Save) -> None:
     text = '[paths]\nrun = "/run/other"\n[cloud]\nip = "192.0.2.10"\nmask = 24\ndevice = "br1"' + NOWHERE
     path = written(tmp_path / "toml", save(text))
-    assert settings.load(path).address == ADDRESS
-    assert place.run_directory(path) == "/run/other"
+    assert schema.load(path).address == ADDRESS
+    assert run_directory.run_directory(path) == "/run/other"
 
 
 @saved
@@ -128,25 +129,25 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
     ids=lambda value: ascii(value[:20]),
 )
 def test_a_mistake_in_the_settings_is_named(tmp_path: Path, line: str, cause: str) -> None:
-    (problem,) = settings.problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
+    (problem,) = schema.problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
     assert (problem.line, cause in problem.why, "hunter2" in str(problem)) == (2, True, False), problem
 
 
 @pytest.mark.parametrize(("value", "hint"), [('"2500"', True), ('"-1"', False), ('"soon"', False)])
 def test_a_number_in_quotes_is_named(tmp_path: Path, value: str, hint: bool) -> None:
-    (problem,) = settings.problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
+    (problem,) = schema.problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
     assert problem.why.endswith("; write 2500 without quotes") == hint
 
 
 def test_limits_do_not_count_strings_and_comments(tmp_path: Path) -> None:
     dots = "a.[" * 50
-    assert settings.load(written(tmp_path / "toml", f'# {dots}\n[paths]\nlog = "/{dots}"{NOWHERE}')).log == f"/{dots}"
+    assert schema.load(written(tmp_path / "toml", f'# {dots}\n[paths]\nlog = "/{dots}"{NOWHERE}')).log == f"/{dots}"
 
 
 def test_many_mistakes_cost_one_search_for_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    searches, search = [], settings_reader.lines_of
-    monkeypatch.setattr(settings_reader, "lines_of", lambda text: searches.append(1) or search(text))
-    found = settings.problems(written(tmp_path / "toml", "[cloud]\n" + "".join(f"k{n} = 1\n" for n in range(5000))))
+    searches, search = [], reader.lines_of
+    monkeypatch.setattr(reader, "lines_of", lambda text: searches.append(1) or search(text))
+    found = schema.problems(written(tmp_path / "toml", "[cloud]\n" + "".join(f"k{n} = 1\n" for n in range(5000))))
     assert (len(found), len(searches), found[0].line) == (101, 1, 2)
     assert "stopped after 100 errors" in found[-1].why
 

@@ -15,13 +15,14 @@ import pytest
 from daemon.serving import Told
 from daemon.simulated import Scene, simulated
 
-from corolistener.cli import check_vms, render
-from corolistener.cli.findings import Found
+from corolistener.cli.checks import vms
+from corolistener.cli.checks.findings import Found
+from corolistener.cli.common import render
 from corolistener.client import connect, connect_admin
-from corolistener.daemon.settings import Paths, Settings, Vms
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.sim.script import Teller
+from corolistener.settings.schema import Paths, Settings, Vms
+from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.vms import vms_frame
 
 from .conftest import Type
@@ -417,10 +418,10 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
     assert "1 VM: running, but no other node could start it" in typed("status").out
     settings = Settings(paths=Paths(run=str(root / "run")), vms=Vms(uri="qemu:///system"))
-    (found,) = check_vms.needs(Found(settings, None, None))
+    (found,) = vms.needs(Found(settings, None, None))
     assert (found.level, found.text.startswith("1 VM: running, but no other node could start it")) == ("warning", True)
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
-    assert "there is no bridge vmbr7" in next(iter(check_vms.needs(Found(settings, None, None)))).text
+    assert "there is no bridge vmbr7" in next(iter(vms.needs(Found(settings, None, None)))).text
     done = typed("drain", "n1")
     assert (done.status, "big: missing there: bridge vmbr9 (2 nodes)" in done.err) == (1, True)
 

@@ -14,7 +14,7 @@ from daemon.serving import STATUS, Told, serving
 
 from corolistener import client
 from corolistener.client import Client, ClientError, RequestRefused, aio
-from corolistener.daemon.sessions import Request
+from corolistener.daemon.control.sessions import Request
 from corolistener.wire.control.frames import QUEUED
 
 LIMIT_S = 60

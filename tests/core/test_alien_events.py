@@ -14,7 +14,7 @@ from corolistener.core.model import config, edits, view
 from corolistener.core.protocol import messages
 from corolistener.core.protocol.events import Delivered, Finished, Outcome, Result, TimePassed
 from corolistener.ids import Instant, NodeId, Ticket
-from corolistener.sim.cluster import world
+from corolistener.sim.runs.cluster import world
 
 
 def _lived(node: int) -> tuple[Core, Instant]:

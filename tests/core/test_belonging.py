@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.machine import Core
-from corolistener.core.membership.belonging import foreign
+from corolistener.core.membership.cluster_identity import foreign
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
 from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import Instant, NodeId

@@ -7,9 +7,8 @@ from corolistener.core.membership.links import broken_pairs, lasting_ring
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import Whole
-from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync
-from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.link_events import LinksSurveyed
+from corolistener.core.protocol.actions import StartCorosync, StopCorosync
+from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 

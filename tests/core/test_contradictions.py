@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.placement import contradictions
 from corolistener.core.protocol.requests import Policy, PolicyRequest
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 
 def said(vms: Sequence[str], then: Sequence[str] = (), **wanted: object) -> str:

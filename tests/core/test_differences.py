@@ -8,7 +8,7 @@ from corolistener.core.mastership.differences import Difference, differences, sa
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 N1, N2 = NodeId(1), NodeId(2)
 Said = tuple[tuple[str, str], ...]

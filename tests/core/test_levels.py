@@ -19,7 +19,7 @@ from corolistener.core.protocol.messages import Heartbeat, Hello, Term
 from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 from corolistener.wire import ring as wire
 
 MASTER = NodeId(1)

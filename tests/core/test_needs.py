@@ -13,7 +13,7 @@ from corolistener.core.placement.planner import plan
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, VmStatus, counts_of, vms_of
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 BEGIN = ("nodes 3", "vms boots=never watchdog=off agents", "boot", "settle")

@@ -19,7 +19,7 @@ from corolistener.core.protocol.messages import Granted, Refused, RequestForward
 from corolistener.core.protocol.requests import MoveRequest, OperatorRequest, StartRequest
 from corolistener.core.recovery import migration
 from corolistener.core.state import State
-from corolistener.core.vms import troubles
+from corolistener.core.vms import failures as troubles
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.ids import NodeId, Ticket, VmName
 

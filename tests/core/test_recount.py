@@ -7,8 +7,7 @@ from corolistener.core.membership import recount
 from corolistener.core.model.config import Cluster, Config, ConfigId
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Action
-from corolistener.core.protocol.corosync_actions import TellExpected
+from corolistener.core.protocol.actions import Action, TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId

@@ -7,7 +7,7 @@ from corolistener.confchange.majority import cuts_links, prevailing
 from corolistener.core.configuration import reloads
 from corolistener.core.configuration.transaction import Stage
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
-from corolistener.core.protocol.corosync_actions import MendConfig
+from corolistener.core.protocol.actions import MendConfig
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 

@@ -7,7 +7,7 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.status.reminders import EVERY_MS, NAMES_MOST, remind
 from corolistener.core.status.vms import Selection, counts_of, vms_of
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 
 def core(teller: Teller, node: int) -> Core:

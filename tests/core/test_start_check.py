@@ -3,7 +3,7 @@
 from corolistener.core.machine import Core
 from corolistener.core.vms.instance import Operation
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 A = VmName("a")
 

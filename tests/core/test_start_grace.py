@@ -9,11 +9,11 @@ from corolistener.core.membership.formation import form
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.actions import Fence
-from corolistener.core.protocol.link_events import Linked
+from corolistener.core.protocol.events import Linked
 from corolistener.core.protocol.messages import Hello
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 GRACE_MS = 20_000

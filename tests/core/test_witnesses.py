@@ -1,19 +1,19 @@
-"""Which members are witnesses of committed changes: core/membership/doubts, core/ledger/witnesses."""
+"""Which members are witnesses of committed changes: core/membership/stale_replicas, core/ledger/witnesses."""
 
 from dataclasses import replace
 
 import pytest
 
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.membership.doubts import doubted, strangers
 from corolistener.core.membership.formation import Peer, form
+from corolistener.core.membership.stale_replicas import doubted, strangers
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.messages import Hello
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 OLD, NEW, NOTHING = Version(8, 0, 3, "run"), Version(8, 0, 9, "run"), Version()

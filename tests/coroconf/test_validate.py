@@ -1,4 +1,5 @@
-"""Problems reported in files that parse: codes, severities, lines. tests/lab/test_oracle.py compares them with corosync."""
+"""Problems reported in files that parse: codes, severities, lines. tests/lab/membership/test_oracle.py compares them with
+corosync."""
 
 import pytest
 from hypothesis import given

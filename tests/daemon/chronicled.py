@@ -7,12 +7,12 @@ from typing import Any
 
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.log_codes import Note
-from corolistener.daemon.catalogue import severity_of
-from corolistener.daemon.chronicle import Chronicle
 from corolistener.effects.store.record import Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
-from corolistener.sim.script import Teller
+from corolistener.history.incident_tracker import Chronicle
+from corolistener.logs.catalogue import severity_of
+from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.status import status_frame
 
 START = datetime(2026, 1, 31, 17, 30, tzinfo=UTC)
@@ -47,7 +47,7 @@ class Chronicled:
 
 
 class Scribe:
-    """Records the history of a simulated daemon, as daemon/history does for a real daemon."""
+    """Records the history of a simulated daemon, as daemon/node/history does for a real daemon."""
 
     def __init__(self, cluster: Chronicled, daemon: Any) -> None:
         self.cluster, self.daemon, self.core, self.due = cluster, daemon, daemon.pump.core, False

@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.daemon.catalogue import CATALOGUE
+from corolistener.logs.catalogue import CATALOGUE
 
 PACKAGE = Path(__file__).parents[2] / "corolistener"
+OUTER = ("daemon", "effects", "history", "host", "settings")
 TELLERS = {"say", "note", "tell", "_say", "_tell", "_note", "_told"}
 """Names of the logging methods. They are needed only to recognise a call that has no literal code of the catalogue."""
 UNKNOWN = "**"
@@ -36,7 +37,7 @@ def nodes(*places: str) -> Iterator[ast.AST]:
 
 @cache
 def all_calls() -> list[LogCall]:
-    return [call for room in ("core", "engine", "daemon", "effects") for tree in trees(room) for call in calls_in(tree)]
+    return [call for room in ("core", "engine", *OUTER) for tree in trees(room) for call in calls_in(tree)]
 
 
 def calls_in(tree: ast.Module) -> Iterator[LogCall]:

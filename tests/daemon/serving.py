@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from corolistener.daemon.control import ControlServer, Handler
-from corolistener.daemon.sessions import Peer
+from corolistener.daemon.control.server import ControlServer, Handler
+from corolistener.daemon.control.sessions import Peer
 from corolistener.errors import RequestRefused
 
 Progress = Callable[[dict[str, Any]], None]

@@ -13,11 +13,11 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.core.status.node import Status
-from corolistener.daemon.operators import Operators
-from corolistener.daemon.roster import RosterRequests
-from corolistener.daemon.waiting import StepCallbacks
+from corolistener.daemon.process.waiting import StepCallbacks
+from corolistener.daemon.requests.operators import Operators
+from corolistener.daemon.requests.roster import RosterRequests
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 
 from .serving import serving
 

@@ -7,34 +7,37 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.daemon import log_pages
-from corolistener.daemon.catalogue import CATALOGUE, severity_of
-from tests.daemon.log_calls import TELLERS, UNKNOWN, LogCall, all_calls, calls_in, key_of_pair, nodes
+from corolistener.logs import pages
+from corolistener.logs.catalogue import CATALOGUE, severity_of
+from tests.daemon.log_calls import OUTER, TELLERS, UNKNOWN, LogCall, all_calls, calls_in, key_of_pair, nodes
 
 ROOT = Path(__file__).parents[2]
 INDIRECT = {
     "core/mastership": {"lock-taken": "lock", "lock-released": "lock"},
-    "daemon/connection": dict.fromkeys(("control-bad-frame", "control-error", "control-slow"), "pid uid"),
-    "daemon/budgets": dict.fromkeys(("control-bad-frame", "control-error", "control-slow", "control-full"), "times"),
-    "daemon/chronicle": {"action": "action vm node to former lock generation version reason", "cluster-state": "answer"},
-    "daemon/last_words": {"last-words": "at why warnings incident"},
+    "daemon/control/connection": dict.fromkeys(("control-bad-frame", "control-error", "control-slow"), "pid uid"),
+    "daemon/control/budgets": dict.fromkeys(("control-bad-frame", "control-error", "control-slow", "control-full"), "times"),
+    "history/incident_tracker": {
+        "action": "action vm node to former lock generation version reason",
+        "cluster-state": "answer",
+    },
+    "daemon/node/last_words": {"last-words": "at why warnings incident"},
     "effects/addresses/cloud": {
         "address-held": "kept prefix unannounced removed_from",
         "address-dropped": "removed_from absent",
     },
-    "effects/confdist": {"config-outvoted": "nodes kept corosync"},
-    "effects/lockfiles": {
+    "effects/config/distribution": {"config-outvoted": "nodes kept corosync"},
+    "effects/service/lockfiles": {
         "lock-taken": "kept aside empty",
         "lock-released": "removed aside absent",
         "locks-cleared": "removed aside failed",
     },
-    "effects/service": {"database-taken": "moved", "service-started": "", "service-stopped": ""},
-    "effects/watchdog": {"watchdog": "mode identity timeout_ms asked_ms adopted kept stoppable unused idle"},
+    "effects/service/service": {"database-taken": "moved", "service-started": "", "service-stopped": ""},
+    "effects/fencing/watchdog": {"watchdog": "mode identity timeout_ms asked_ms adopted kept stoppable unused idle"},
 }
 """Fields that a call site does not show, by their origin: the facts of an outcome, and fields that a wrapper adds.
 
 The tests check that the origin has these names. They cannot check which of the origin's codes gets which name."""
-NOT_LOGGED = {"effects/watchdog": {"armed", "stopped"}}
+NOT_LOGGED = {"effects/fencing/watchdog": {"armed", "stopped"}}
 """Facts of outcomes that reach no log entry."""
 
 
@@ -50,7 +53,7 @@ def emitted() -> set[str]:
 def said() -> set[str]:
     """Return the codes that are logged without the core. Notifications to systemd are not log codes."""
     found = set()
-    for node in nodes("daemon", "effects"):
+    for node in nodes(*OUTER):
         match node:
             case ast.Call(func=ast.Attribute(attr=name), args=[ast.Constant(value=str(code)), *_]) if name in TELLERS:
                 if "=" not in code:
@@ -84,7 +87,7 @@ def test_the_catalogue_has_every_code_and_no_other() -> None:
     core = {code.value for code in NoteCode}
     assert core | said() <= CATALOGUE.keys()
     assert len(said()) > 40
-    text = "".join(path.read_text() for room in ("daemon", "effects") for path in (ROOT / "corolistener" / room).rglob("*.py"))
+    text = "".join(path.read_text() for room in (*OUTER, "logs") for path in (ROOT / "corolistener" / room).rglob("*.py"))
     assert not [code for code in CATALOGUE.keys() - core if text.count(f'"{code}"') < 2]
 
 
@@ -149,7 +152,7 @@ def test_what_costs_somebody_a_vm_is_a_warning() -> None:
 
 def test_the_pages_are_the_catalogue(tmp_path: Path) -> None:
     (tmp_path / "man").mkdir()
-    log_pages.write(tmp_path)
+    pages.write(tmp_path)
     for page in ("log.md", "man/corolistener-log.7"):
         assert (ROOT / "docs" / page).read_text() == (tmp_path / page).read_text()
 

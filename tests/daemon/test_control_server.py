@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 
 import corolistener
-from corolistener.daemon.budgets import ADMINS
-from corolistener.daemon.connection import REQUESTS
-from corolistener.daemon.control import ControlServer
+from corolistener.daemon.control.budgets import ADMINS
+from corolistener.daemon.control.connection import REQUESTS
+from corolistener.daemon.control.server import ControlServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire.control.frames import ADMIN, CLIENT, QUEUED, Decoder, encode
 from daemon.serving import STATUS, Told, serving

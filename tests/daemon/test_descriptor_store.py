@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.sdnotify import FIRST, Notifier, take_kept
+from corolistener.daemon.process.sdnotify import FIRST, Notifier, take_kept
 
 LIMIT_S = 60
 FAR = 100
@@ -20,7 +20,7 @@ TOP = Path(__file__).resolve().parents[2]
 # The test program prints the descriptors that it received, then does its task. It exits when its stdin is closed.
 LIFE = """
 import os, sys
-from corolistener.daemon.sdnotify import Notifier, take_kept
+from corolistener.daemon.process.sdnotify import Notifier, take_kept
 kept, notifier, deed = take_kept(("watchdog",)), Notifier(), sys.argv[1]
 left = sorted(name for name in os.environ if name.startswith("LISTEN_"))
 inherited = os.system(f"test -e /proc/self/fd/{kept.get('watchdog', 99)}") == 0

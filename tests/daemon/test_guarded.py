@@ -13,9 +13,9 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import StartVm, TicketedAction, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.daemon import guarded as module
-from corolistener.daemon.guarded import Guarded
-from corolistener.effects.managed_list import NAME
+from corolistener.daemon.node import start_guard as module
+from corolistener.daemon.node.start_guard import Guarded
+from corolistener.effects.vm.managed_list import NAME
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 

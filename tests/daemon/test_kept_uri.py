@@ -8,11 +8,11 @@ import pytest
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
-from corolistener.daemon.kept_uri import with_uri
-from corolistener.daemon.settings import Paths, Settings, Vms
-from corolistener.effects.ledger_sqlite import LedgerFile
+from corolistener.daemon.node.kept_uri import with_uri
+from corolistener.effects.ledger.sqlite import LedgerFile
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.settings.schema import Paths, Settings, Vms
 
 ME, URI = NodeId(2), "qemu:///system"
 

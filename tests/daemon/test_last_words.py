@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.last_words import LastWords
-from corolistener.daemon.notes import Log
+from corolistener.daemon.node.last_words import LastWords
+from corolistener.daemon.process.log import Log
 from corolistener.effects.store.record import Record
 
 CUT, STARVES = "lease-ended reason=quorum-lost", "watchdog-starves timeout_ms=9"

@@ -10,10 +10,12 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.config import Timing
-from corolistener.daemon import last_good, let_go, restart_job, settings
-from corolistener.effects import belongings
-from corolistener.effects.held import NAME, Claim, Held, left
+from corolistener.daemon import let_go
+from corolistener.daemon.process import restart_job
+from corolistener.effects.service import processes
+from corolistener.effects.service.held import NAME, Claim, Held, left
 from corolistener.errors import ConfigError
+from corolistener.settings import last_good, schema
 
 BOOT = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 HOOK = """#!/bin/bash
@@ -30,7 +32,7 @@ esac
 @pytest.fixture
 def here(tmp_path: Path) -> Iterator[Path]:
     yield tmp_path
-    belongings.kill(str(tmp_path), 5)
+    processes.kill(str(tmp_path), 5)
 
 
 def held(here: Path, stop: str = "exit 1", **more: object) -> Held:
@@ -60,7 +62,7 @@ def claimed(here: Path, what: Held) -> None:
 
 def started(here: Path) -> int:
     """Start the service as if an earlier daemon process had left it running. Returns the service's pid."""
-    environment = {"PATH": os.environ["PATH"], belongings.MARK: str(here)}
+    environment = {"PATH": os.environ["PATH"], processes.MARK: str(here)}
     subprocess.run([str(here / "hook"), "start"], env=environment, check=True, timeout=20)
     end = time.monotonic() + 20
     while not (here / "pid").exists() or not (here / "pid").read_text().strip():
@@ -82,7 +84,7 @@ def test_everything_goes_without_any_settings(here: Path, stop: str) -> None:
     assert let_go.let_go(str(here))
     assert not any(each.exists() for each in locks)
     assert not (here / NAME).exists()
-    assert pid not in belongings.belonging(str(here))
+    assert pid not in processes.belonging(str(here))
 
 
 def test_a_stop_in_order_is_believed(here: Path) -> None:
@@ -90,7 +92,7 @@ def test_a_stop_in_order_is_believed(here: Path) -> None:
     pid = started(here)
     assert let_go.let_go(str(here))
     end = time.monotonic() + 60
-    while pid in belongings.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
+    while pid in processes.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
         assert time.monotonic() < end
         time.sleep(0.01)
 
@@ -103,7 +105,7 @@ def test_a_daemon_that_lives_keeps_everything(here: Path) -> None:
         assert left(str(here)) is None
         assert let_go.let_go(str(here))
         assert kept.exists()
-        assert pid in belongings.belonging(str(here))
+        assert pid in processes.belonging(str(here))
     finally:
         claim.close()
     assert left(str(here)) is not None
@@ -174,7 +176,7 @@ def test_the_program_lets_go_though_the_settings_are_broken(here: Path) -> None:
     done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     assert not gone.exists()
-    assert pid not in belongings.belonging(str(here))
+    assert pid not in processes.belonging(str(here))
 
 
 def written(here: Path, text: str = "") -> str:
@@ -186,7 +188,7 @@ def written(here: Path, text: str = "") -> str:
 def test_the_last_good_settings_are_used_and_what_is_wrong_is_told(here: Path) -> None:
     agent = '[[fencing.agent]]\nnodes = [2]\nprogram = "/bin/true"\noptions = { verbose = false }\n'
     path = written(here, f"[fencing]\ngrace_ms = 1234\n{agent}")
-    good = settings.load(path)
+    good = schema.load(path)
     last_good.keep(good, path)
     written(here, "[fencing]\ngrace_ms = twelve\n")
     used, wrong = last_good.load(path)
@@ -202,7 +204,7 @@ def test_they_are_not_used_where_others_can_change_a_program_that_they_name(here
     hook.write_text("#!/bin/sh\n")
     hook.chmod(0o755)
     path = written(here, f'[service]\nhook = "{hook}"\n')
-    last_good.keep(settings.load(path), path)
+    last_good.keep(schema.load(path), path)
     written(here, "nonsense\n")
     assert last_good.load(path)[0].service.hook == str(hook)
     hook.chmod(0o777)
@@ -212,13 +214,13 @@ def test_they_are_not_used_where_others_can_change_a_program_that_they_name(here
 
 def test_they_hold_passwords_so_nobody_else_may_read_them(here: Path) -> None:
     path = written(here)
-    last_good.keep(settings.load(path), path)
+    last_good.keep(schema.load(path), path)
     assert (here / "state" / last_good.NAME).stat().st_mode & 0o077 == 0
 
 
 def test_those_of_another_file_or_of_somebody_else_do_not_count(here: Path) -> None:
     path = written(here)
-    last_good.keep(settings.load(path), path)
+    last_good.keep(schema.load(path), path)
     written(here, "nonsense\n")
     other = here / "other.toml"
     other.write_text(Path(path).read_text())

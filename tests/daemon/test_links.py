@@ -6,9 +6,9 @@ import threading
 import pytest
 
 from corolistener.core.model.config import ConfigId
-from corolistener.core.protocol.link_events import Linked, LinksSurveyed
-from corolistener.daemon import links
-from corolistener.effects.pull import Answered
+from corolistener.core.protocol.events import Linked, LinksSurveyed
+from corolistener.effects.peer import links
+from corolistener.effects.peer.pull import Answered
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 

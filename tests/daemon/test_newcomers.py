@@ -4,8 +4,8 @@ import pytest
 
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon.newcomers import CLOCK_S, clocks_differ, misplaced, versions_differ
-from corolistener.effects import corosync_check
+from corolistener.daemon.requests.joins import CLOCK_S, clocks_differ, misplaced, versions_differ
+from corolistener.effects.config import corosync_check
 from corolistener.ids import NodeId
 from corolistener.wire.pull import Newcomer
 

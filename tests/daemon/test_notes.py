@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.daemon.catalogue import CATALOGUE
-from corolistener.daemon.log_line import line_of
-from corolistener.daemon.notes import Log
+from corolistener.daemon.process.log import Log
 from corolistener.effects.store.record import Moment
 from corolistener.ids import NodeId
+from corolistener.logs.catalogue import CATALOGUE
+from corolistener.logs.line import line_of
 
 
 @given(st.text(), st.text())
@@ -98,7 +98,9 @@ def test_the_log_and_the_journal_are_utf_8_whatever_the_locale_is(tmp_path: Path
     """The journal treats a line that is not UTF-8 as binary data, and shows only its size."""
     look, path = (tmp_path / "journal").open("wb"), tmp_path / "log"
     stat = os.fstat(look.fileno())
-    program = "import sys; from corolistener.daemon.notes import Log; log = Log(sys.argv[1]); log.say('left', why='Büro 日本')"
+    program = (
+        "import sys; from corolistener.daemon.process.log import Log; log = Log(sys.argv[1]); log.say('left', why='Büro 日本')"
+    )
     environment = {**os.environ, "PYTHONIOENCODING": "latin-1", "JOURNAL_STREAM": f"{stat.st_dev}:{stat.st_ino}"}
     with look:
         subprocess.run([sys.executable, "-c", f"{program}; log.close()", str(path)], stderr=look, env=environment, check=True)

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from corolistener.daemon.notify import Notify, environment_of
+from corolistener.daemon.programs.notify import Notify, environment_of
 
 CHANGE = {"event": "STATECHANGE", "quorate": False, "members": [1, 2]}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from corolistener.daemon.port_table import Arrived, BarrierEnded, PortChanged, PortTable
+from corolistener.daemon.programs.port_table import Arrived, BarrierEnded, PortChanged, PortTable
 from corolistener.wire.ports import Messages, Packet, Reached, Withdrawn
 
 RING, HELLO = 8, Messages(7, None, 0, [b"hello"])

@@ -13,9 +13,9 @@ import pytest
 
 from corolistener.client import ClientError
 from corolistener.client.session import Client
-from corolistener.daemon.budgets import ADMINS, READERS, SNAPSHOT_S
-from corolistener.daemon.control import ControlServer
-from corolistener.daemon.turns import SAVED_S, Turns
+from corolistener.daemon.control.budgets import ADMINS, READERS, SNAPSHOT_S
+from corolistener.daemon.control.server import ControlServer
+from corolistener.daemon.control.time_slices import SAVED_S, Turns
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import ADMIN, CLIENT
 from daemon.serving import STATUS, Told, serving
@@ -138,7 +138,7 @@ def test_those_who_do_not_read_and_the_idle_take_no_place_of_root(run_dir: Path,
 def test_sabotage_every_reader_gets_a_new_answer(
     run_dir: Path, handler: Told, crowd: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("corolistener.daemon.budgets.SHARED", ())
+    monkeypatch.setattr("corolistener.daemon.control.budgets.SHARED", ())
     process = crowd(NOBODY, PLACES_EACH, 2, True)
     assert said(process) == f"answers {2 * PLACES_EACH}\n"
     assert sum(verb == "vms" for verb, _ in handler.asked) == 2 * PLACES_EACH

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from corolistener import __version__
-from corolistener.daemon.relied_on import relied_on
-from corolistener.daemon.settings import load
+from corolistener.daemon.node.shared_settings import relied_on
+from corolistener.settings.schema import load
 
 
 @pytest.mark.parametrize(

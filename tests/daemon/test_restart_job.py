@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.restart_job import restart_job
+from corolistener.daemon.process.restart_job import restart_job
 
 
 @pytest.fixture

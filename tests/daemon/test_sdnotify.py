@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.sdnotify import Notifier
+from corolistener.daemon.process.sdnotify import Notifier
 
 
 @pytest.fixture(params=["path", "abstract"])

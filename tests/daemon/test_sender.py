@@ -3,7 +3,7 @@
 import threading
 
 from corolistener.corosync.errors import TryAgain
-from corolistener.daemon.sender import Sender
+from corolistener.daemon.ring.sender import Sender
 
 
 def test_an_error_of_corosync_is_told_once() -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Timing
-from corolistener.daemon import setting_types, settings
 from corolistener.errors import ConfigError
+from corolistener.settings import schema, types
 
 
 @pytest.fixture
@@ -30,11 +30,11 @@ def write(tmp_path: Path):
 
 
 def whys(path: str) -> list[str]:
-    return [str(problem).replace(path, "FILE").replace(os.path.dirname(path), "DIR") for problem in settings.problems(path)]
+    return [str(problem).replace(path, "FILE").replace(os.path.dirname(path), "DIR") for problem in schema.problems(path)]
 
 
 def test_an_empty_file_gives_the_defaults_of_the_behaviour(write) -> None:
-    got = settings.load(write(""))
+    got = schema.load(write(""))
     assert got.cluster.corosync_conf == "/etc/corosync/corosync.conf"
     assert got.cluster.on_takeover is OnTakeover.SWAP
     assert (got.cloud.device, got.locks.directory, got.address) == ("vmbr0", "/tmp", None)
@@ -48,7 +48,7 @@ def test_an_empty_file_gives_the_defaults_of_the_behaviour(write) -> None:
 
 
 def test_every_key_can_be_set(write) -> None:
-    got = settings.load(
+    got = schema.load(
         write(
             """
             [cluster]
@@ -110,22 +110,22 @@ def test_every_key_can_be_set(write) -> None:
             """
         )
     )
-    assert got.cluster == settings.Cluster("/srv/corosync.conf", "/srv/key", 7000, OnTakeover.KEEP)
+    assert got.cluster == schema.Cluster("/srv/corosync.conf", "/srv/key", 7000, OnTakeover.KEEP)
     assert got.address == CloudAddress("172.31.224.70", 24, "br0")
     assert (got.service.unit, got.service.moved, got.service.timeout_s) == ("ihttpd.service", "/srv/moved", 1.5)
     assert got.locks.directory == "/srv/locks"
-    assert (got.paths, got.log) == (settings.Paths("/srv/state", "/srv/run", "/srv/log"), "/srv/log")
+    assert (got.paths, got.log) == (schema.Paths("/srv/state", "/srv/run", "/srv/log"), "/srv/log")
     numbers = 100, 9000, 1, 2, 3, 400, 7000, 5000
     proofs = (ProofKind.OPERATOR, ProofKind.SUSPEND)
-    assert got.fencing == settings.Fencing(proofs, *numbers, "required", "/dev/watchdog1", "hold")
+    assert got.fencing == schema.Fencing(proofs, *numbers, "required", "/dev/watchdog1", "hold")
     options = (("ip", "bmc-{name}"), ("ipport", "623"), ("lanplus", "1"), ("verbose", "0"))
     assert got.agents == (
-        settings.Agent((1, "two"), "/usr/sbin/fence_ipmilan", options, 20.0, "off"),
-        settings.Agent((1,), "/srv/fence pdu", (), 60.0, "on"),
+        schema.Agent((1, "two"), "/usr/sbin/fence_ipmilan", options, 20.0, "off"),
+        schema.Agent((1,), "/srv/fence pdu", (), 60.0, "on"),
     )
     storages = ("/srv/vms", "pool:san", "rbd")
     peers = "qemu+tcp://{address}/system"
-    assert got.vms == settings.Vms("qemu:///system", peers, "tagged", storages, 0, 7, 2, "refuse", False)
+    assert got.vms == schema.Vms("qemu:///system", peers, "tagged", storages, 0, 7, 2, "refuse", False)
     assert got.timing(1000, 1200).margin_ms == 2
     assert (got.control.group, got.replicated, got.database.port) == ("adm", True, 5433)
 
@@ -158,7 +158,7 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ('[store]\nurl = "postgresql://u@h:port/d"', "FILE:2: store.url: expected"),
         (
             '[store]\nurl = "postgresql://u:secret@h/d"',
-            f"FILE:2: store.url: expected {setting_types.STORE.expected}, found something else",
+            f"FILE:2: store.url: expected {types.STORE.expected}, found something else",
         ),
         ('[store]\nurl = "postgresql://u@h/d?password=secret"', "FILE:2: store.url: expected"),
         ('[locks]\ndirectory = "tmp"', "FILE:2: locks.directory: expected an absolute path, found 'tmp'"),
@@ -230,7 +230,7 @@ def test_what_is_wrong_is_refused_with_its_line(write, text: str, expected: str)
     assert len(found) == 1
     assert found[0].startswith(expected)
     with pytest.raises(ConfigError) as raised:
-        settings.load(path)
+        schema.load(path)
     assert str(raised.value).replace(path, "FILE") == found[0]
 
 
@@ -264,37 +264,37 @@ def test_options_of_an_agent_are_refused_without_being_shown(write, options: str
 
 def test_options_in_a_table_of_their_own_have_their_own_line(write) -> None:
     path = write(f"{ONE}\n{ONE}[fencing.agent.options]\nip = 1.5")
-    assert [problem.line for problem in settings.problems(path)] == [8]
-    assert settings.load(write(f"{ONE}[fencing.agent.options]\nip = 1\n")).agents[0].options == (("ip", "1"),)
+    assert [problem.line for problem in schema.problems(path)] == [8]
+    assert schema.load(write(f"{ONE}[fencing.agent.options]\nip = 1\n")).agents[0].options == (("ip", "1"),)
 
 
 def test_an_agent_does_not_show_its_options(write) -> None:
-    got = settings.load(write(f'{ONE}options = {{ passwd = "hunter2" }}'))
+    got = schema.load(write(f'{ONE}options = {{ passwd = "hunter2" }}'))
     assert got.agents[0].options == (("passwd", "hunter2"),)
     assert "hunter2" not in repr(got)
 
 
 @pytest.mark.parametrize("option", ["plug = '{node}'", "plug = 'n-{name}'"])
 def test_one_agent_serves_several_nodes_when_told_which(write, option: str) -> None:
-    (agent,) = settings.load(write(f"{MANY}options = {{ {option} }}")).agents
+    (agent,) = schema.load(write(f"{MANY}options = {{ {option} }}")).agents
     assert agent.nodes == (1, 2)
 
 
 def test_without_a_hypervisor_there_is_none_and_nothing_in_care_is_said(write) -> None:
-    assert settings.load(write("")).vms == settings.Vms(uri=None)
-    lines = [warning for warning in settings.examine(write("[vms]\nparallel_starts = 2")).warnings if warning.line]
+    assert schema.load(write("")).vms == schema.Vms(uri=None)
+    lines = [warning for warning in schema.examine(write("[vms]\nparallel_starts = 2")).warnings if warning.line]
     assert [(each.line, each.text[:27]) for each in lines] == [(2, "[vms] has no effect without")]
-    lines = [warning for warning in settings.examine(write('[vms]\nuri = "test:///default"')).warnings if warning.line]
+    lines = [warning for warning in schema.examine(write('[vms]\nuri = "test:///default"')).warnings if warning.line]
     assert [(each.line, each.text[:37]) for each in lines] == [(2, "vms.shared_storage names no storage: ")]
     for good in ('shared_storage = ["rbd"]', 'manage = "all"'):
-        found = settings.examine(write(f'[vms]\nuri = "test:///default"\n{good}')).warnings
+        found = schema.examine(write(f'[vms]\nuri = "test:///default"\n{good}')).warnings
         assert not [warning for warning in found if warning.line]
 
 
 def test_keys_of_later_versions_are_known_but_said_to_have_no_effect(write) -> None:
     path = write('[metrics]\nlisten = "::1"\n')
-    assert settings.problems(path) == []
-    later = [warning for warning in settings.examine(path).warnings if warning.line]
+    assert schema.problems(path) == []
+    later = [warning for warning in schema.examine(path).warnings if warning.line]
     assert [(warning.line, warning.text.split()[0]) for warning in later] == [(2, "metrics.listen")]
 
 
@@ -306,15 +306,15 @@ def test_vmmgr_conf_supplies_what_the_toml_leaves_open(write) -> None:
         CloudIpDev\tbr7
           CloudMask   255.255.255.128
         """
-    assert settings.load(write("", vmmgr)).address == CloudAddress("172.31.224.70", 25, "br7")
-    got = settings.load(write('[cloud]\nip = "10.0.0.9"\n', vmmgr))
+    assert schema.load(write("", vmmgr)).address == CloudAddress("172.31.224.70", 25, "br7")
+    got = schema.load(write('[cloud]\nip = "10.0.0.9"\n', vmmgr))
     assert got.address == CloudAddress("10.0.0.9", 25, "br7")
 
 
 def test_drop_ins_come_after_the_file_in_the_order_of_their_names(write) -> None:
     drop_ins = {"20-b.conf": "CloudIp 10.0.0.2", "10-a.conf": "CloudIp 10.0.0.1\nCloudMask 24", ".30.conf": "CloudIp x"}
     drop_ins["40.conf~"] = "CloudIp x"
-    got = settings.load(write("", "CloudIp 10.0.0.0\nCloudIpDev br0", **drop_ins))
+    got = schema.load(write("", "CloudIp 10.0.0.0\nCloudIpDev br0", **drop_ins))
     assert got.address == CloudAddress("10.0.0.2", 24, "br0")
 
 
@@ -327,49 +327,49 @@ def test_a_named_vmmgr_conf_must_exist_and_one_that_is_no_text_is_still_read(wri
     assert "there is no file" in whys(write("", vmmgr=None))[0]
     path = write("")
     (tmp_path / "vmmgr.conf").write_bytes(b"Title \xff\xfe\nCloudIp 10.0.0.1\n")
-    assert settings.load(path).cloud.ip == "10.0.0.1"
+    assert schema.load(path).cloud.ip == "10.0.0.1"
 
 
 def test_without_a_mask_the_address_is_alone_and_a_warning_says_so(write) -> None:
-    four = settings.load(write('[cloud]\nip = "10.0.0.1"'))
+    four = schema.load(write('[cloud]\nip = "10.0.0.1"'))
     assert four.address == CloudAddress("10.0.0.1", 32, "vmbr0")
     assert [str(warning).split(": ", 1)[1] for warning in four.warnings] == [
         "no mask is given for 10.0.0.1: it will be held as /32"
     ]
     assert four.warnings[0].line == 2
-    six = settings.load(write('[cloud]\nip = "fd00::0:1"'))
+    six = schema.load(write('[cloud]\nip = "fd00::0:1"'))
     assert six.address == CloudAddress("fd00::1", 128, "vmbr0")
 
 
 def test_an_ipv6_prefix(write) -> None:
-    got = settings.load(write('[cloud]\nip = "fd00::1"\nmask = "64"'))
+    got = schema.load(write('[cloud]\nip = "fd00::1"\nmask = "64"'))
     assert got.address == CloudAddress("fd00::1", 64, "vmbr0")
 
 
 def test_a_named_file_must_exist_the_default_one_need_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     missing = str(tmp_path / "none.toml")
     with pytest.raises(ConfigError, match=r"none\.toml: there is no such file"):
-        settings.load(missing)
-    monkeypatch.setattr(settings, "PATH", missing)
-    assert settings.load().path == ""
+        schema.load(missing)
+    monkeypatch.setattr(schema, "PATH", missing)
+    assert schema.load().path == ""
 
 
 def test_what_cannot_be_read_is_a_config_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="directory"):
-        settings.load(str(tmp_path))
+        schema.load(str(tmp_path))
     latin = tmp_path / "latin.toml"
     latin.write_bytes(b'[cloud]\nip = "\xe4"\n')
     with pytest.raises(ConfigError, match="not UTF-8"):
-        settings.load(str(latin))
+        schema.load(str(latin))
 
 
 @pytest.mark.parametrize("name", ["corolistener.toml", "vmmgr.conf", "vmmgr.conf.d", "vmmgr.conf.d/a.conf", "."])
 def test_what_others_can_write_is_not_read(write, tmp_path: Path, name: str) -> None:
     path = write('[cloud]\ndevice = "br0"\n', **{"a.conf": "CloudIp 10.0.0.1"})
-    assert settings.load(path).address is not None
+    assert schema.load(path).address is not None
     open_to_all = (tmp_path / name).resolve()
     open_to_all.chmod(0o777)
-    [said, *_] = [str(problem) for problem in settings.problems(path)]
+    [said, *_] = [str(problem) for problem in schema.problems(path)]
     assert f"{open_to_all} (mode 0777): chmod go-w {open_to_all}" in said
     assert "every user" in said
 
@@ -387,25 +387,25 @@ def test_the_daemon_runs_no_program_that_others_can_change(write, tmp_path: Path
     program.parent.mkdir()
     program.touch(0o755)
     path = write(f'{table}"{program}"\n')
-    assert str(program) in settings.load_to_run(path).programs()
+    assert str(program) in schema.load_to_run(path).programs()
     program.parent.chmod(0o777)
-    assert settings.load(path)  # load() still succeeds, so that other commands keep working
+    assert schema.load(path)  # load() still succeeds, so that other commands keep working
     with pytest.raises(ConfigError, match=f"{program}: every user can replace what is in the directory {program.parent}"):
-        settings.load_to_run(path)
+        schema.load_to_run(path)
 
 
 def test_the_lease_is_the_least_that_outlives_a_membership_change(write) -> None:
     # The example of safety.md: token 1000 ms (1650 with the coefficient), consensus 1980 ms.
-    got = settings.load(write(""))
+    got = schema.load(write(""))
     assert got.timing(1650, 1980) == Timing(lease_ms=5130)
     assert got.timing(1650, 1980, device_ms=1000).lease_ms == 6130
-    assert settings.load(write("[fencing]\nlease_ms = 9000")).timing(1650, 1980).lease_ms == 9000
+    assert schema.load(write("[fencing]\nlease_ms = 9000")).timing(1650, 1980).lease_ms == 9000
 
 
 def test_a_lease_that_breaks_the_sum_is_refused_with_the_sum(write) -> None:
     path = write("[fencing]\nheartbeat_ms = 100\nlease_ms = 4000")
     with pytest.raises(ConfigError) as raised:
-        settings.load(path).timing(1650, 1980)
+        schema.load(path).timing(1650, 1980)
     assert (raised.value.path, raised.value.line) == (path, 3)
     assert "token 1650 + consensus 1980 + 2 * heartbeat_ms 100 + 500 = 4330 ms" in raised.value.why
 
@@ -421,10 +421,10 @@ def test_a_lease_that_breaks_the_sum_is_refused_with_the_sum(write) -> None:
     ],
 )
 def test_a_line_is_found_however_the_key_is_written(write, text: str, line: int) -> None:
-    assert [problem.line for problem in settings.problems(write(text))] == [line]
+    assert [problem.line for problem in schema.problems(write(text))] == [line]
 
 
 def test_memory_is_encrypted_on_its_way_unless_somebody_says_otherwise(write) -> None:
-    assert settings.load(write("")).vms.migrate_tls is True
-    assert settings.load(write("[vms]\nmigrate_tls = false\n")).vms.migrate_tls is False
+    assert schema.load(write("")).vms.migrate_tls is True
+    assert schema.load(write("[vms]\nmigrate_tls = false\n")).vms.migrate_tls is False
     assert "expected true or false, found 'no'" in whys(write("[vms]\nmigrate_tls = 'no'\n"))[0]

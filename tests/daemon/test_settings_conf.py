@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon import settings
+from corolistener.settings import schema
 
 TEXT = (Path(__file__).parents[2] / "conf/corolistener.toml").read_text()
 KEY = re.compile(r"^#(\w+) = (.+)$")
@@ -25,24 +25,24 @@ def offered() -> dict[str, tuple[str, bool]]:
     return found
 
 
-def alone(tmp_path: Path, name: str, line: str) -> settings.Settings:
+def alone(tmp_path: Path, name: str, line: str) -> schema.Settings:
     """Return settings with only this key, as far as that is possible."""
     table = name.partition(".")[0]
     path = tmp_path / "one.toml"
     path.write_text(f"[{table}]\n{line}\n" + (NOWHERE if table != "vmmgr" else ""))
-    return settings.load(str(path))
+    return schema.load(str(path))
 
 
 def test_as_it_is_it_changes_nothing(tmp_path: Path) -> None:
     path = tmp_path / "corolistener.toml"
     path.write_text(TEXT)
     (tmp_path / "empty.toml").write_text("")
-    assert settings.problems(str(path)) == []
-    assert settings.load(str(path)) == settings.load(str(tmp_path / "empty.toml"))
+    assert schema.problems(str(path)) == []
+    assert schema.load(str(path)) == schema.load(str(tmp_path / "empty.toml"))
 
 
 def test_every_key_is_shown_and_no_other() -> None:
-    known = {f"{table}.{key.name}" for table, kind in settings.TABLES.items() for key in fields(kind)}
+    known = {f"{table}.{key.name}" for table, kind in schema.TABLES.items() for key in fields(kind)}
     assert set(offered()) == known
 
 
@@ -52,12 +52,12 @@ def test_a_shown_default_is_the_default(tmp_path: Path, name: str) -> None:
     table, _, key = name.partition(".")
     line = offered()[name][0]
     if name == "vmmgr.conf":  # a named file must exist, so only the text can be compared
-        assert line == f'conf = "{settings.Vmmgr().conf}"'
+        assert line == f'conf = "{schema.Vmmgr().conf}"'
     elif name == "paths.log":
-        assert alone(tmp_path, name, line).paths.log == settings.LOG
+        assert alone(tmp_path, name, line).paths.log == schema.LOG
     else:
         got = getattr(alone(tmp_path, name, line), table)
-        assert getattr(got, key) == getattr(settings.TABLES[table](), key)
+        assert getattr(got, key) == getattr(schema.TABLES[table](), key)
 
 
 @pytest.mark.parametrize("name", [name for name, (_, default) in offered().items() if not default])
@@ -67,16 +67,16 @@ def test_an_example_is_accepted(tmp_path: Path, name: str) -> None:
     assert getattr(getattr(got, table), key) is not None
 
 
-@pytest.mark.parametrize("name", list(settings.ELEMENTS))
+@pytest.mark.parametrize("name", list(schema.ELEMENTS))
 def test_an_array_of_tables_is_shown_as_one_that_works(tmp_path: Path, name: str) -> None:
     """The example lists every key, with its default if it has one. Unlike other tables, it also has required keys."""
     shown = TEXT[TEXT.index(f"\n# [[{name}]]\n") : TEXT.index("\n[", TEXT.index(f"\n# [[{name}]]\n"))]
     lines = [line.removeprefix("# ") for line in shown.split("\n") if re.match(r"# (\[\[|\w+ = )", line)]
-    assert {line.partition(" = ")[0] for line in lines[1:]} == {each.name for each in fields(settings.ELEMENTS[name])}
+    assert {line.partition(" = ")[0] for line in lines[1:]} == {each.name for each in fields(schema.ELEMENTS[name])}
     path = tmp_path / "shown.toml"
     path.write_text("\n".join(lines) + f"\n{NOWHERE}")
-    (agent,) = settings.load(str(path)).agents
-    for key in fields(settings.ELEMENTS[name]):
+    (agent,) = schema.load(str(path)).agents
+    for key in fields(schema.ELEMENTS[name]):
         if isinstance(key.default, str | float):
             assert getattr(agent, key.name) == key.default
 

@@ -17,12 +17,13 @@ from effects.conffiles import conf
 from corolistener.confchange.apply import cluster_of
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Cluster, Config
-from corolistener.daemon import last_good, main
-from corolistener.daemon import settings as settings_module
-from corolistener.daemon.notes import Log
-from corolistener.daemon.settings import Settings
+from corolistener.daemon import main
+from corolistener.daemon.process.log import Log
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
+from corolistener.settings import last_good
+from corolistener.settings import schema as settings_module
+from corolistener.settings.schema import Settings
 
 LIMIT_S = 30.0
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from corolistener.daemon import main, start
-from corolistener.daemon.settings import load
 from corolistener.errors import ConfigError, MissingError
+from corolistener.settings.schema import load
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 from typing import Any
 
 from corolistener.ids import Instant, NodeId
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.status import status_frame
 
 from .serving import STATUS

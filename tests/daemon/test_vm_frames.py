@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli import render
+from corolistener.cli.common import render
 from corolistener.core.placement.obstacles import WORDS, Obstacle
 from corolistener.core.placement.planner import Choice
 from corolistener.core.protocol.requests import (
@@ -19,7 +19,7 @@ from corolistener.core.protocol.requests import (
 )
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.script import Teller
+from corolistener.sim.runs.script import Teller
 from corolistener.wire.control import frames as control
 from corolistener.wire.control.requests import is_request, request_of
 from corolistener.wire.control.vms import plan_frame, vms_frame

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from corolistener.daemon.waiting import StepCallbacks, until
+from corolistener.daemon.process.waiting import StepCallbacks, until
 from corolistener.errors import RequestRefused
 
 

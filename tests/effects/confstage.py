@@ -9,7 +9,7 @@ from corolistener.confchange.apply import ConfigAction, config_id
 from corolistener.core.model.edits import Change
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig
 from corolistener.core.protocol.events import Outcome
-from corolistener.effects.confdist import ConfigFile
+from corolistener.effects.config.distribution import ConfigFile
 from corolistener.ids import NodeId, Ticket
 
 from .conffiles import names
@@ -24,7 +24,8 @@ async def no_reload(version: int) -> None:
 
 
 def unjudged(old: bytes, new: bytes) -> str:
-    """Accept every file, because the test files do not match a real machine. tests/lab/test_config.py uses a real corosync."""
+    """Accept every file, because the test files do not match a real machine. tests/lab/membership/test_config.py uses a real
+    corosync."""
     return ""
 
 

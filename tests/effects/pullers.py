@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.pull import Pull, PullResult, pull, receive
-from corolistener.effects.pull_server import PullServer
+from corolistener.effects.peer.pull import Pull, PullResult, pull, receive
+from corolistener.effects.peer.pull_server import PullServer
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 

@@ -6,7 +6,7 @@ import sys
 PROGRAM = """
 import os, runpy, threading
 import corolistener.cli
-from corolistener.effects.hanging_call import started
+from corolistener.host.threads import started
 
 class Freed:
     def __del__(self, write=os.write):

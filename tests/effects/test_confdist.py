@@ -15,7 +15,7 @@ from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.protocol.actions import InstallConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.corosync.errors import TryAgain
-from corolistener.effects.confdist import ConfigFile
+from corolistener.effects.config.distribution import ConfigFile
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
 

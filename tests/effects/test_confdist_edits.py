@@ -8,8 +8,8 @@ import pytest
 from corolistener.confchange.apply import config_id
 from corolistener.core.protocol.actions import InstallConfig, WithdrawConfig
 from corolistener.coroconf.rewrite import with_version
-from corolistener.effects.confdist import ConfigFile
-from corolistener.effects.confstore import KEPT_MOST, Undone, Versions
+from corolistener.effects.config.distribution import ConfigFile
+from corolistener.host.corosync_conf import KEPT_MOST, Undone, Versions
 
 from .confstage import ME, T1, Here
 

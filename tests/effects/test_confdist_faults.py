@@ -15,10 +15,10 @@ from corolistener.confchange.apply import config_id
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, WithdrawConfig
 from corolistener.core.protocol.events import Result
-from corolistener.effects import confstore, files
-from corolistener.effects.confdist import ConfigFile
-from corolistener.effects.confstore import Versions
+from corolistener.effects.config.distribution import ConfigFile
 from corolistener.errors import ConfigError, EffectError
+from corolistener.host import corosync_conf, files
+from corolistener.host.corosync_conf import Versions
 from corolistener.ids import NodeId, Ticket
 
 from .conffiles import calls_of, conf, failing, killed_at, make_read_only, mount_small, names, watching
@@ -221,7 +221,7 @@ def test_two_writers_take_turns(tmp_path: Path) -> None:
 
 
 def test_a_directory_that_stays_locked_is_a_refusal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(confstore, "LOCK_S", 0.05)
+    monkeypatch.setattr(corosync_conf, "LOCK_S", 0.05)
     versions = fresh(tmp_path)
     with files.opened(tmp_path, os.O_RDONLY) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -232,7 +232,7 @@ def test_a_directory_that_stays_locked_is_a_refusal(tmp_path: Path, monkeypatch:
 
 def test_a_slow_disk_does_not_stop_the_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """While another process locks the directory, the event loop continues. The action ends after the lock is released."""
-    monkeypatch.setattr(confstore, "LOCK_S", 60)
+    monkeypatch.setattr(corosync_conf, "LOCK_S", 60)
     versions = fresh(tmp_path)
     file = ConfigFile(versions.path, ME, Corosync(), worse=unjudged)
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.corosync_check import objection, worse
+from corolistener.effects.config.corosync_check import objection, worse
 
 GOOD = b"""totem {
 \tversion: 2
@@ -27,7 +27,7 @@ NO_KEY = "Could not open /no/key: No such file or directory"
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("corolistener.effects.corosync_check.LIMIT_S", 60)
+    monkeypatch.setattr("corolistener.effects.config.corosync_check.LIMIT_S", 60)
 
 
 def test_what_corosync_says() -> None:

@@ -9,7 +9,7 @@ import pytest
 from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition
 from corolistener.core.protocol.events import DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.messages import Definition
-from corolistener.effects.definitions import KEPT, Definitions, checksum
+from corolistener.effects.ledger.definitions import KEPT, Definitions, checksum
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket, VmName
 

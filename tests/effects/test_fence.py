@@ -12,10 +12,11 @@ import pytest
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import CancelFence, Fence, Until
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.effects import fence, programs
-from corolistener.effects.agent_facts import Unset
-from corolistener.effects.fence import Asked, FenceAgents
+from corolistener.effects.fencing import agents as fence
+from corolistener.effects.fencing.agent_facts import Unset
+from corolistener.effects.fencing.agents import Asked, FenceAgents
 from corolistener.errors import EffectError
+from corolistener.host import programs
 from corolistener.ids import Instant, NodeId, Ticket
 
 from .conftest import eventually

@@ -19,8 +19,8 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Lock, ReleaseLock, TakeLock, Until
 from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects import lockfiles
-from corolistener.effects.lockfiles import LockFiles
+from corolistener.effects.service import lockfiles
+from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
 

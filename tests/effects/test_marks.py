@@ -7,8 +7,8 @@ import pytest
 
 from corolistener.core.model.rows import Known, Rows, Version
 from corolistener.core.protocol.actions import Record
-from corolistener.effects import marks
-from corolistener.effects.ledger_sqlite import COMPANIONS, NAME, LedgerFile
+from corolistener.effects.ledger import rollback
+from corolistener.effects.ledger.sqlite import COMPANIONS, NAME, LedgerFile
 from corolistener.ids import NodeId, Ticket
 
 HEARD = ((NodeId(2), Version(8, 0, 3, "run")),)
@@ -68,7 +68,7 @@ def test_content_that_is_copied_into_the_file_is_none(state: Path, tmp_path: Pat
 
 
 def test_another_machines_disk_is_none(state: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(marks, "machine", lambda: "another")
+    monkeypatch.setattr(rollback, "machine", lambda: "another")
     assert doubt(state) == "it was written on another machine"
 
 
@@ -80,7 +80,7 @@ def test_another_ledger_is_none(state: Path, tmp_path: Path) -> None:
 
 
 def test_doubt_lasts_until_all_was_written(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(marks, "machine", lambda: "another")
+    monkeypatch.setattr(rollback, "machine", lambda: "another")
     file = LedgerFile(state)
     assert file.recall().doubt
     file.write(Record(Ticket(1), at(2), Rows(), whole=False))
@@ -125,11 +125,11 @@ def test_the_file_of_an_older_program_has_no_marks_and_gets_them(state: Path) ->
 
 
 def test_marks_are_compared_only_where_they_are_known() -> None:
-    known = marks.Marks("12.5", "machine", "serial")
-    assert marks.difference(known, replace_machine(known, "")) == ""
-    assert marks.difference(known, replace_machine(known, "other"))
-    assert marks.decode(marks.encode(known)) == known
+    known = rollback.Marks("12.5", "machine", "serial")
+    assert rollback.difference(known, replace_machine(known, "")) == ""
+    assert rollback.difference(known, replace_machine(known, "other"))
+    assert rollback.decode(rollback.encode(known)) == known
 
 
-def replace_machine(known: marks.Marks, machine: str) -> marks.Marks:
+def replace_machine(known: rollback.Marks, machine: str) -> rollback.Marks:
     return known._replace(machine=machine)

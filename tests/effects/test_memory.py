@@ -21,8 +21,8 @@ from corolistener.core.model.rows import Known, Ledger, Panic, Placed, Proven, R
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled, Result
-from corolistener.effects.ledger_sqlite import NAME, LedgerFile
-from corolistener.effects.ledger_store import Memory
+from corolistener.effects.ledger.sqlite import NAME, LedgerFile
+from corolistener.effects.ledger.store import Memory
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId, Ticket, VmName
 
@@ -132,7 +132,7 @@ def test_a_change_is_refused_where_what_came_before_it_is_missing(tmp_path: Path
 WRITER = """
 import os, sys
 from pathlib import Path
-from corolistener.effects.ledger_sqlite import LedgerFile
+from corolistener.effects.ledger.sqlite import LedgerFile
 from effects.test_memory import generation, record, at
 
 file = LedgerFile(Path(sys.argv[1]))
@@ -369,7 +369,7 @@ def test_a_newer_schema_is_refused_and_left_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize("row", [("reservation", "1", "{}"), ("known", "1", '{"node":"one"}')])
 def test_an_intact_row_that_cannot_be_read_is_refused_and_left_alone(tmp_path: Path, row: tuple[str, str, str]) -> None:
     """All replicas may have the row. If each put its file aside, the cluster would forget its VMs."""
-    from corolistener.effects.ledger_sqlite import _sum
+    from corolistener.effects.ledger.sqlite import _sum
 
     written(tmp_path)
     with sqlite3.connect(tmp_path / NAME) as db:
@@ -384,7 +384,7 @@ def test_an_intact_row_that_cannot_be_read_is_refused_and_left_alone(tmp_path: P
 
 
 def test_fields_of_a_newer_program_are_ignored_and_missing_ones_have_defaults(tmp_path: Path) -> None:
-    from corolistener.effects.ledger_sqlite import _sum
+    from corolistener.effects.ledger.sqlite import _sum
 
     written(tmp_path, Rows())
     row = ("known", "1", '{"node":1,"boot":"b","lease_ms":1,"grace_ms":2,"of_the_future":[]}')
@@ -398,7 +398,7 @@ def test_who_else_has_the_file_keeps_a_second_process_out(tmp_path: Path) -> Non
     first = LedgerFile(tmp_path)
     first.recall()
     first.write(record(at(1), FULL))
-    script = "from pathlib import Path; import sys; from corolistener.effects.ledger_sqlite import LedgerFile\n"
+    script = "from pathlib import Path; import sys; from corolistener.effects.ledger.sqlite import LedgerFile\n"
     argv = [sys.executable, "-c", script + "LedgerFile(Path(sys.argv[1])).recall()", str(tmp_path)]
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert done.returncode == 1

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from corolistener.effects import names
-from corolistener.effects.local_node import node_here
-from corolistener.effects.names import resolved, unresolved
+from corolistener.host import resolver as names
+from corolistener.host.local_node import node_here
+from corolistener.host.resolver import resolved, unresolved
 from corolistener.ids import NodeId
 
 from .test_pull_parts import nodes

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.places import planted, prepare_state, require_run, stranger
+from corolistener.effects.state.directories import planted, prepare_state, require_run, stranger
 from corolistener.errors import ConfigError
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give files to another user")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from corolistener.confchange.apply import config_id
-from corolistener.effects.pull import Pull, Pulled, pull
+from corolistener.effects.peer.pull import Pull, Pulled, pull
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
@@ -360,7 +360,7 @@ def test_a_full_disk_is_the_world_s_and_the_file_stays(tmp_path: Path) -> None:
 
 def test_the_answers_of_a_hundred_nodes_are_one_decision(asking: Asking, monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = 100
-    monkeypatch.setattr("corolistener.effects.pull_server.CLIENT_S", 100)  # all servers share this process's one thread
+    monkeypatch.setattr("corolistener.effects.peer.pull_server.CLIENT_S", 100)  # all servers share this process's one thread
 
     async def scene(asking: Asking) -> None:
         asking.conf.write_bytes(text(5, nodes=nodes))

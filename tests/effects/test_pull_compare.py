@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from corolistener.confchange.apply import config_id
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.pull import Pull, Pulled, PullResult, compare
+from corolistener.effects.peer.pull import Pull, Pulled, PullResult, compare
+from corolistener.host.threads import detached
 
 from .conffiles import names
 from .pullers import Asking, text

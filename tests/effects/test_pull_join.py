@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.pull import Pull, Pulled, pull
-from corolistener.effects.pull_server import PullServer
+from corolistener.effects.peer.pull import Pull, Pulled, pull
+from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.keys import install_keys, keygen, load_key, load_keys
+from corolistener.effects.keys.keys import install_keys, keygen, load_key, load_keys
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire.pull import Key
 

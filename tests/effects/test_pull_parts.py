@@ -11,9 +11,9 @@ import pytest
 
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.local_node import node_here, own_addresses
-from corolistener.effects.names import resolved
+from corolistener.host.local_node import node_here, own_addresses
+from corolistener.host.resolver import resolved
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
 from .conffiles import conf
@@ -82,7 +82,7 @@ def test_many_that_hang_hold_up_nobody() -> None:
 def test_a_program_ends_though_its_thread_does_not() -> None:
     program = (
         "import asyncio, threading\n"
-        "from corolistener.effects.hanging_call import detached\n"
+        "from corolistener.host.threads import detached\n"
         "async def scene():\n"
         "    async with asyncio.timeout(0.05):\n"
         "        await detached(threading.Event().wait)\n"

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from corolistener.effects import pull_server
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.pull import Newcomer, Pull, Pulled, ask_removal, pull
-from corolistener.effects.pull_server import CLIENTS_MOST, TOKEN_S, PullServer, Tokens
+from corolistener.effects.peer import pull_server
+from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, ask_removal, pull
+from corolistener.effects.peer.pull_server import CLIENTS_MOST, TOKEN_S, PullServer, Tokens
 from corolistener.errors import ConfigError, EffectError, RequestRefused
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects import rivals
 from corolistener.errors import ConfigError
+from corolistener.host import other_managers
 
 CIB = """<cib><configuration><resources>
 <group id="all"><primitive id="web" class="ocf" provider="heartbeat" type="VirtualDomain"/></group>
@@ -21,9 +21,9 @@ CIB = """<cib><configuration><resources>
 
 @pytest.fixture
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(rivals, "PACEMAKER", tmp_path / "cib.xml")
-    monkeypatch.setattr(rivals, "PROXMOX", tmp_path / "resources.cfg")
-    monkeypatch.setattr(rivals, "DAEMON", "pacemaker-test")
+    monkeypatch.setattr(other_managers, "PACEMAKER", tmp_path / "cib.xml")
+    monkeypatch.setattr(other_managers, "PROXMOX", tmp_path / "resources.cfg")
+    monkeypatch.setattr(other_managers, "DAEMON", "pacemaker-test")
     return tmp_path
 
 
@@ -37,26 +37,26 @@ def pacemaker(files: Path) -> Iterator[None]:
 
 
 def test_pacemaker_with_vms(files: Path, pacemaker: None) -> None:
-    assert (list(rivals.rivals()), rivals.addresses()) == ([], {})
+    assert (list(other_managers.rivals()), other_managers.addresses()) == ([], {})
     (files / "cib.xml").write_text(CIB)
-    assert rivals.addresses() == {"192.0.2.10": "vip"}
-    [found] = rivals.rivals()
+    assert other_managers.addresses() == {"192.0.2.10": "vip"}
+    [found] = other_managers.rivals()
     assert (found.name, found.vms) == ("Pacemaker", ("web",))
     assert "maintenance-mode" in str(found)
     (files / "cib.xml").write_text(CIB.replace("VirtualDomain", "apache"))
-    assert list(rivals.rivals()) == []
+    assert list(other_managers.rivals()) == []
     (files / "cib.xml").write_text("<cib>")
     with pytest.raises(ConfigError, match="is not valid XML"):
-        list(rivals.rivals())
+        list(other_managers.rivals())
 
 
 def test_pacemaker_that_does_not_run_has_nothing_in_its_care(files: Path) -> None:
     (files / "cib.xml").write_text(CIB)
-    assert (list(rivals.rivals()), rivals.addresses()) == ([], {})
+    assert (list(other_managers.rivals()), other_managers.addresses()) == ([], {})
 
 
 def test_proxmox_with_vms(files: Path) -> None:
     (files / "resources.cfg").write_text("ct: 7\n\tstate started\n\nvm: 100\n\tstate started\n\nvm:101\n")
-    [found] = rivals.rivals()
+    [found] = other_managers.rivals()
     assert (found.name, found.vms) == ("Proxmox's ha-manager", ("100", "101"))
     assert "ha-manager remove" in str(found)

@@ -12,13 +12,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from corolistener.effects import certificates, keys, units
-from corolistener.effects.certificates import LIBVIRT, QEMU, Credentials
-from corolistener.effects.hanging_call import detached
-from corolistener.effects.pull import Pull, compare
-from corolistener.effects.pull_server import PullServer
-from corolistener.effects.rotation import Keyring
+from corolistener.effects.keys import certificates, keys
+from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
+from corolistener.effects.keys.rotation import Keyring
+from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import RequestRefused
+from corolistener.host import systemd
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 from corolistener.wire.pull import Key, Rotation, Step
@@ -30,7 +31,7 @@ NEW, OTHER = Key("key", b"n" * 32), Key("key", b"x" * 32)
 
 @pytest.fixture(autouse=True)
 def away_from_this_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(units, "SYSTEMD", tmp_path / "no-systemd")
+    monkeypatch.setattr(systemd, "SYSTEMD", tmp_path / "no-systemd")
     monkeypatch.setattr(certificates, "PKI", tmp_path / "pki")
     monkeypatch.setattr(certificates, "QEMU_CONF", tmp_path / "qemu.conf")
     monkeypatch.setattr(certificates, "QEMU_GROUPS", ())

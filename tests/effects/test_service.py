@@ -15,9 +15,10 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import KillService, StartService, StopService, TakeDatabase, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects import programs, service
-from corolistener.effects.service import Service
+from corolistener.effects.service import service
+from corolistener.effects.service.service import Service
 from corolistener.errors import EffectError
+from corolistener.host import programs
 from corolistener.ids import Instant, NodeId, Ticket
 
 from .conftest import eventually, root

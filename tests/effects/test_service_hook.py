@@ -16,7 +16,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import StartService, StopService, TakeDatabase, Until
 from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.service import Service
+from corolistener.effects.service.service import Service
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
 

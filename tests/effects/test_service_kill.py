@@ -13,8 +13,8 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import KillService, StartService, StopService, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects import belongings
-from corolistener.effects.service import Service
+from corolistener.effects.service import processes
+from corolistener.effects.service.service import Service
 from corolistener.ids import Instant, NodeId, Ticket
 
 START = StartService(Ticket(1), Until(RingId(9, NodeId(2)), Instant(1 << 40)), (), Reason.ELECTED)
@@ -89,7 +89,7 @@ def test_a_stop_that_hangs_does_not_delay_the_kill_and_is_killed_itself(tmp_path
         await service.close()
 
     asyncio.run(story())
-    assert not belongings.belonging(str(tmp_path))
+    assert not processes.belonging(str(tmp_path))
 
 
 def test_a_service_that_only_the_hook_knows_and_that_runs_on_is_no_success(tmp_path: Path) -> None:
@@ -109,7 +109,7 @@ def test_a_service_that_only_the_hook_knows_and_that_runs_on_is_no_success(tmp_p
 def test_a_kill_that_hangs_is_no_success_while_the_status_says_that_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("corolistener.effects.service.KILL_S", 0.3)
+    monkeypatch.setattr("corolistener.effects.service.service.KILL_S", 0.3)
     service = effect(tmp_path, "case $1 in status) exit 0;; *) sleep 60;; esac")
 
     async def story() -> Outcome:
@@ -135,12 +135,12 @@ def test_what_another_daemon_on_this_machine_started_is_left_alone(tmp_path: Pat
 
     pid = asyncio.run(story())
     assert runs(pid)
-    assert belongings.kill(str(tmp_path / "other"), 5) == ()
+    assert processes.kill(str(tmp_path / "other"), 5) == ()
     assert not runs(pid)
 
 
 def test_this_process_is_not_among_what_belongs_to_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert os.getpid() not in belongings.belonging("anything")
+    assert os.getpid() not in processes.belonging("anything")
 
 
 def test_the_status_after_a_kill_does_not_wait_for_the_hook_of_the_database(tmp_path: Path) -> None:
@@ -171,9 +171,9 @@ def test_the_next_daemon_knows_of_a_start_until_a_stop_has_succeeded(tmp_path: P
 
 
 def test_a_process_that_reuses_the_pid_is_not_killed(tmp_path):
-    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={belongings.MARK: str(tmp_path)}) as cat:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={processes.MARK: str(tmp_path)}) as cat:
         os.write(cat.stdin.fileno(), b"x")
         assert cat.stdout.read(1) == b"x"
-        started = belongings.belonging(str(tmp_path))[cat.pid]
-        belongings._kill(cat.pid, started - 1)  # the search had found an earlier owner of this pid
+        started = processes.belonging(str(tmp_path))[cat.pid]
+        processes._kill(cat.pid, started - 1)  # the search had found an earlier owner of this pid
     assert cat.returncode == 0

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.trust import objection, objections, read, require
 from corolistener.errors import ConfigError
+from corolistener.host.trust import objection, objections, read, require
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give files to another user")
 OTHER = 12345

@@ -1,16 +1,16 @@
-"""Watchdogs that stop when their machine is paused: effects/virtual."""
+"""Watchdogs that stop when their machine is paused: host/weak_watchdog."""
 
 from pathlib import Path
 
 import pytest
 
-from corolistener.effects import virtual
+from corolistener.host import weak_watchdog
 
 
 def machine(monkeypatch: pytest.MonkeyPatch, path: Path, **texts: str) -> None:
     """Simulate a machine whose system files have the given contents."""
     for name in ("CPUINFO", "XEN", "DMI", "WATCHDOGS"):
-        monkeypatch.setattr(virtual, name, path / name)
+        monkeypatch.setattr(weak_watchdog, name, path / name)
     (path / "DMI").mkdir()
     for name, text in texts.items():
         (path / name if name.isupper() else path / "DMI" / name).write_text(text)
@@ -29,19 +29,19 @@ def machine(monkeypatch: pytest.MonkeyPatch, path: Path, **texts: str) -> None:
 )
 def test_which_machine_is_virtual(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, texts: dict[str, str], so: bool) -> None:
     machine(monkeypatch, tmp_path, **texts)
-    assert virtual.virtual() == so
-    assert bool(virtual.weakness("iTCO_wdt")) == so
+    assert weak_watchdog.virtual() == so
+    assert bool(weak_watchdog.weakness("iTCO_wdt")) == so
 
 
 @pytest.mark.parametrize("identity", ["Software Watchdog", "softdog"])
 def test_a_software_watchdog_is_weak_everywhere(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, identity: str) -> None:
     machine(monkeypatch, tmp_path)
-    assert "software" in virtual.weakness(identity)
+    assert "software" in weak_watchdog.weakness(identity)
 
 
 def test_the_identity_is_read_without_opening_the_device(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     machine(monkeypatch, tmp_path)
     (tmp_path / "WATCHDOGS" / "watchdog1").mkdir(parents=True)
     (tmp_path / "WATCHDOGS" / "watchdog1" / "identity").write_text("Software Watchdog\n")
-    assert virtual.identity("/dev/watchdog1") == "Software Watchdog"
-    assert virtual.identity("/dev/watchdog") == ""
+    assert weak_watchdog.identity("/dev/watchdog1") == "Software Watchdog"
+    assert weak_watchdog.identity("/dev/watchdog") == ""

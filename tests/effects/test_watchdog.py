@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
 from corolistener.core.protocol.events import Result
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
-from corolistener.effects.watchdog import Mode, Taken, Watchdog
-from corolistener.effects.watchdog_device import DeviceFile
+from corolistener.effects.fencing.watchdog import Mode, Taken, Watchdog
+from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket
 

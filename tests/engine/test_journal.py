@@ -11,8 +11,8 @@ from corolistener.engine import journal
 from corolistener.engine.journal import Journal
 from corolistener.errors import ConfigError
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.cluster import world
-from corolistener.sim.world import World
+from corolistener.sim.runs.cluster import world
+from corolistener.sim.world.world import World
 
 
 def _lived(most: int) -> World:

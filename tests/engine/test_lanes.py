@@ -10,6 +10,7 @@ from corolistener.core.protocol.actions import (
     CancelFence,
     DropAddress,
     Fence,
+    FollowDatabase,
     HoldAddress,
     MarkVm,
     MigrateVm,
@@ -22,7 +23,6 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.engine.lanes import DEADLINES_MS, KILL_MS, MIGRATION_MS, MOST, Lane
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 

@@ -29,7 +29,7 @@ from corolistener.core.protocol.messages import ConfigRequest, Heartbeat, Hello
 from corolistener.core.protocol.reasons import Reason
 from corolistener.engine.lanes import DEADLINES_MS
 from corolistener.engine.pump import MOST_EVENTS, MOST_SENDING, SEND_AGAIN_MS, Pump
-from corolistener.engine.speech import heard
+from corolistener.engine.transport import heard
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 from .neighbours import Listener, Prompt, Radio, Slow

@@ -18,7 +18,7 @@ from corolistener.core.protocol.events import (
     Speaking,
 )
 from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Message
-from corolistener.engine.speech import BULK_MOST, COST, PACKET_MOST, UNKNOWN_MS, Frame, Heard, Piece, Speech, heard
+from corolistener.engine.transport import BULK_MOST, COST, PACKET_MOST, UNKNOWN_MS, Frame, Heard, Piece, Speech, heard
 from corolistener.ids import Instant, NodeId
 from corolistener.wire import parts
 from corolistener.wire import ring as wire

@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from corolistener.daemon.port_table import PortTable
+from corolistener.daemon.programs.port_table import PortTable
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
 from corolistener.wire.control.arguments import check

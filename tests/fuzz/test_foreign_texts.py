@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli import ask, place
+from corolistener.cli.common import run_directory, session
 from corolistener.core.protocol.actions import Answer
-from corolistener.daemon import setting_types, settings
-from corolistener.daemon.operators import Operators
-from corolistener.daemon.sdnotify import Notifier
-from corolistener.daemon.setting_types import Kind
-from corolistener.effects.lockfiles import LONGEST, _owner
-from corolistener.effects.marks import decode
+from corolistener.daemon.process.sdnotify import Notifier
+from corolistener.daemon.requests.operators import Operators
+from corolistener.effects.ledger.rollback import decode
+from corolistener.effects.service.lockfiles import LONGEST, _owner
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.settings import schema, types
+from corolistener.settings.types import Kind
 from corolistener.wire import rows, values
 
 DIGITS = "9" * 5000
@@ -37,14 +37,14 @@ ODD = (
     None,
     True,
 )
-KINDS = sorted(name for name, value in vars(setting_types).items() if isinstance(value, Kind))
-MADE = {"seconds": setting_types.seconds(0, 60), "whole": setting_types.whole(0, 60), "words": setting_types.one_of("a", "b")}
+KINDS = sorted(name for name, value in vars(types).items() if isinstance(value, Kind))
+MADE = {"seconds": types.seconds(0, 60), "whole": types.whole(0, 60), "words": types.one_of("a", "b")}
 
 
 @pytest.mark.parametrize("name", [*KINDS, *MADE])
 @pytest.mark.parametrize("value", ODD, ids=range(len(ODD)))
 def test_a_setting_of_any_kind_is_accepted_or_refused(name: str, value: Any) -> None:
-    kind: Kind = MADE.get(name) or getattr(setting_types, name)
+    kind: Kind = MADE.get(name) or getattr(types, name)
     with suppress(ValueError, OverflowError):
         kind.accept(value)
 
@@ -59,17 +59,17 @@ def test_settings_with_absurd_numbers_are_refused_in_words(tmp_path: Path, key: 
     path.write_text(f"[{table}]\n{name} = {value}\n")
     path.chmod(0o600)
     with pytest.raises(ConfigError) as found:
-        settings.load(str(path))
+        schema.load(str(path))
     assert str(found.value).isprintable()
     with pytest.raises(ConfigError):
-        settings.load_to_run(str(path))
+        schema.load_to_run(str(path))
 
 
 def test_the_run_directory_is_asked_of_any_file(tmp_path: Path) -> None:
     path = tmp_path / "corolistener.toml"
     path.write_text(f'x = {DIGITS}\n[paths]\nrun = """/run/x"""\n')
     with pytest.raises(ConfigError, match="not TOML"):
-        place.run_directory(str(path))
+        run_directory.run_directory(str(path))
 
 
 @pytest.mark.parametrize("text", [DIGITS, f"[{DIGITS}]", '{"!": "Quorum", "votes": ' + DIGITS + "}", "NaN", "[" * 100_000, "²"])
@@ -104,9 +104,9 @@ def test_systemds_numbers(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, numbe
 
 
 def test_a_node_called_by_thousands_of_digits_is_looked_for_by_name() -> None:
-    assert ask.meant(DIGITS, [(7, DIGITS), (9, "n9")]) == 7
+    assert session.meant(DIGITS, [(7, DIGITS), (9, "n9")]) == 7
     with pytest.raises(RequestRefused, match="there is no node"):
-        ask.meant(DIGITS, [(7, "n7"), (9, "n9")])
+        session.meant(DIGITS, [(7, "n7"), (9, "n9")])
 
 
 class Answered:

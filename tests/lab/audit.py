@@ -10,7 +10,7 @@ import re
 import tempfile
 from pathlib import Path
 
-from corolistener.cli import why
+from corolistener.cli.history import why
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import RequestRefused
 from lab.cluster import Cluster, Node

@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from corolistener.effects.watchdog import Taken
+from corolistener.effects.fencing.watchdog import Taken
 from corolistener.errors import EffectError
 from lab.machine import CHECKOUT, LIMIT_S, Init, LabError, Machine, poll
 

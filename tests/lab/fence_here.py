@@ -10,18 +10,18 @@ import sys
 
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Fence, Until
-from corolistener.daemon import settings
-from corolistener.daemon.links import linked
 from corolistener.daemon.start import find_local_node
-from corolistener.effects.fence import FenceAgents
+from corolistener.effects.fencing.agents import FenceAgents
+from corolistener.effects.peer.links import linked
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
+from corolistener.settings import schema
 
 MOST_S = 120
 
 
 async def main(order: str, node: NodeId) -> None:
-    given = settings.load()
+    given = schema.load()
     me, cluster = find_local_node(given)
     told: list[tuple[str, dict[str, str]]] = []
     names = {entry.id: entry.name for entry in cluster.nodes}

@@ -12,10 +12,9 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from corolistener.core.protocol.actions import FeedWatchdog
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
-from corolistener.effects.watchdog import Mode, Watchdog
-from corolistener.effects.watchdog_device import DeviceFile, objection
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.effects.fencing.watchdog import Mode, Watchdog
+from corolistener.effects.fencing.watchdog_device import DeviceFile, objection
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket
 

@@ -11,13 +11,12 @@ import signal
 from pathlib import Path
 
 from corolistener.core.model.config import NodeEntry
-from corolistener.core.protocol.actions import FeedWatchdog
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog
-from corolistener.daemon.notes import Log
-from corolistener.daemon.restart_job import restart_job
-from corolistener.daemon.sdnotify import Notifier, take_kept
-from corolistener.effects.watchdog import Mode, Watchdog
-from corolistener.effects.watchdog_device import DeviceFile
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.process.restart_job import restart_job
+from corolistener.daemon.process.sdnotify import Notifier, take_kept
+from corolistener.effects.fencing.watchdog import Mode, Watchdog
+from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.ids import NodeId, Ticket
 
 TOLD, TIMEOUT = Path("/run/told"), Path("/run/timeout_ms")

@@ -1,4 +1,4 @@
-# The story of tests/lab/test_watchdog_systemd.py, told inside the guest. What never comes ends with the guest's own limit.
+# The story of tests/lab/fencing/test_watchdog_systemd.py, told inside the guest. What never comes ends with the guest's own limit.
 dog=/sys/class/watchdog/watchdog0/state
 
 count() { grep -c -- "$1" /run/told; }

@@ -8,7 +8,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.messages import Heartbeat, Offer
 from corolistener.corosync.cpg import Cpg
 from corolistener.corosync.errors import TryAgain
-from corolistener.daemon.membership import GROUP
+from corolistener.daemon.ring.membership import GROUP
 from corolistener.ids import NodeId
 from corolistener.wire.ring import encode
 

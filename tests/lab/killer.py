@@ -10,10 +10,11 @@ import sys
 import time
 from pathlib import Path
 
-from corolistener.daemon import main, settings
+from corolistener.daemon import main
+from corolistener.settings import schema
 
 if __name__ == "__main__":
-    log = Path(settings.load(None).log)
+    log = Path(schema.load(None).log)
     for turn in range(int(sys.argv[1])):
         if not (child := os.fork()):
             os._exit(main.run())

@@ -24,7 +24,8 @@ FAVOUR = ("sh", "-c", "{ echo -15 >/proc/self/autogroup; } 2>/dev/null")
 """Gives a unit a larger share of the processors. A daemon must start within the lab's short deadlines for restarts and the
 watchdog, while the nodes of other tests keep this machine busy."""
 NOTES_S = 0.01
-"""The daemon's timer for log lines (daemon/node.py). Not imported, because scripts/lab runs without corolistener's packages."""
+"""The daemon's timer for log lines (daemon/node/node.py). Not imported, because scripts/lab runs without corolistener's
+packages."""
 LOCKS = (".lock.vmmgr.service", ".lock.vmmgr.relocated")
 
 

@@ -13,7 +13,7 @@ from corolistener.core.machine import Core
 from corolistener.core.protocol.events import Delivered, Event
 from corolistener.core.protocol.messages import Alarm
 from corolistener.daemon.main import run
-from corolistener.effects import virtual
+from corolistener.host import weak_watchdog
 from corolistener.ids import Instant
 from lab.dog import DogLine
 
@@ -36,6 +36,6 @@ def poison(take_in: Take) -> Take:
 
 
 if __name__ == "__main__":
-    virtual.virtual = lambda: Path(VIRTUAL).exists()
+    weak_watchdog.virtual = lambda: Path(VIRTUAL).exists()
     Core._take_in = poison(Core._take_in)  # type: ignore[method-assign]
     sys.exit(guarded(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))

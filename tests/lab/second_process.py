@@ -4,7 +4,7 @@ import select
 
 from corolistener.corosync.cpg import Cpg, Delivered
 from corolistener.corosync.errors import TryAgain
-from corolistener.daemon.membership import GROUP
+from corolistener.daemon.ring.membership import GROUP
 
 OFTEN = 20
 """One in this many messages is repeated, because the program also hears its own messages."""

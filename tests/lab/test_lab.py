@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.node import NOTES_S
+from corolistener.daemon.node.node import NOTES_S
 from lab import node as lab_node
 from lab.cluster import CHECKOUT, CLOUD_IP, CLOUD_IP6, SEED, Cluster, LabError, sweep, wait_for
 from lab.machine import asleep, stat

@@ -9,8 +9,11 @@ import corolistener
 
 
 def written(directory):
+    try:
+        from corolistener.host.corosync_conf import Undone, Versions
+    except ImportError:  # the first releases
+        from corolistener.effects.confstore import Undone, Versions
     from corolistener.core.model.view import RingId
-    from corolistener.effects.confstore import Undone, Versions
     from corolistener.effects.store.intake import Intake, Queued
     from corolistener.effects.store.last_words import WordsFile
     from corolistener.effects.store.record import Moment, Record

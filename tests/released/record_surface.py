@@ -26,11 +26,21 @@ import corolistener
 PACKAGE = Path(corolistener.__file__).parent
 LIBRARIES = ("client", "corosync", "coroconf", "errors")
 PLAIN = (bool, int, float, str, bytes, type(None))
+MOVED = {
+    "cli.render": "cli.common.render",
+    "daemon.catalogue": "logs.catalogue",
+    "daemon.settings": "settings.schema",
+    "sim.faults": "sim.faults.registry",
+    "sim.script": "sim.runs.script",
+    "sim.script_vms": "sim.runs.script_vms",
+}
+"""The modules of the first releases that have another path today."""
 
 
 def module(name: str) -> Any:
     """Import a module of the package."""
-    return importlib.import_module(f"corolistener.{name}")
+    flat = (PACKAGE / f"{name.replace('.', '/')}.py").exists()
+    return importlib.import_module(f"corolistener.{name if flat else MOVED.get(name, name)}")
 
 
 def former(table: str) -> dict[str, Any]:
@@ -64,10 +74,9 @@ def commands() -> Iterator[str]:
         if hasattr(verbs, "watch"):
             verbs.watch.offer(parser, verb)
         yield from _parser(f"command {verb}", parser)
-    for each in pkgutil.iter_modules([str(PACKAGE / "cli")]):
-        yield from (
-            f"exit {name} = {code}" for name, code in vars(module(f"cli.{each.name}")).items() if name.startswith("EX_")
-        )
+    for each in pkgutil.walk_packages([str(PACKAGE / "cli")], "corolistener.cli."):
+        names = vars(importlib.import_module(each.name))
+        yield from (f"exit {name} = {code}" for name, code in names.items() if name.startswith("EX_"))
 
 
 def _parser(name: str, parser: argparse.ArgumentParser) -> Iterator[str]:
@@ -153,7 +162,7 @@ def outputs() -> Iterator[str]:
 
 def log() -> Iterator[str]:
     """Yield the log codes that `events --code` or a reader of the log can use, and their fields."""
-    if not (PACKAGE / "daemon/catalogue.py").exists():
+    if not list(PACKAGE.glob("*/catalogue.py")):
         yield from _logged()
         return
     for code, entry in module("daemon.catalogue").CATALOGUE.items():

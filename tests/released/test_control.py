@@ -12,7 +12,7 @@ from released.record_control import Step, files, played, shape, typed
 
 from corolistener.cli.json_keys import OBJECTS
 from corolistener.client import ClientError, connect
-from corolistener.daemon import control
+from corolistener.daemon.control import server
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import VERBS
 
@@ -119,7 +119,7 @@ def test_the_commands_change_through_an_older_daemon(older: Recorded, tmp_path: 
 def test_what_the_first_release_cannot_do_gets_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = Path(__file__).parent / "fcaa2b9"
     known = [line.split()[2] for line in (first / "surface.txt").read_text().splitlines() if line.startswith("control verb")]
-    monkeypatch.setattr(control, "VERBS", {verb: VERBS[verb] for verb in known})
+    monkeypatch.setattr(server, "VERBS", {verb: VERBS[verb] for verb in known})
     files(tmp_path)
     with serving(
         str(tmp_path / "run"), Recorded([json.loads(line) for line in (first / "control.jsonl").read_text().splitlines()])

@@ -15,7 +15,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.events import Delivered
 from corolistener.core.protocol.messages import Heartbeat, Hello
 from corolistener.effects.store import sharing
-from corolistener.engine.speech import Speech
+from corolistener.engine.transport import Speech
 from corolistener.wire import ports, pull, ring
 
 unpacked = msgspec.msgpack.decode

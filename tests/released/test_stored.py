@@ -17,15 +17,18 @@ from released.trees import HERE
 from corolistener.cli import main
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.protocol.actions import Record
-from corolistener.daemon import kept_uri, last_good
-from corolistener.effects import held, lockfiles, marks, state_format
-from corolistener.effects.confstore import Undone, Versions
-from corolistener.effects.definitions import Definitions
-from corolistener.effects.ledger_sqlite import LedgerFile
+from corolistener.daemon.node import kept_uri
+from corolistener.effects.ledger import rollback
+from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.ledger.sqlite import LedgerFile
+from corolistener.effects.service import held, lockfiles
+from corolistener.effects.state import state_format
 from corolistener.effects.store import last_words
 from corolistener.effects.store.intake import Intake
 from corolistener.effects.store.reader import Reader, Wanted
 from corolistener.effects.store.upgrade import upgrade_file
+from corolistener.host.corosync_conf import Undone, Versions
+from corolistener.settings import last_good
 
 
 @pytest.fixture
@@ -111,7 +114,7 @@ def test_the_events_can_be_read(copy):
 
 @releases_with("node/state.mark")
 def test_the_counter_beside_the_ledger(copy):
-    before, counter = copy.read_bytes(), marks.Counter(copy)
+    before, counter = copy.read_bytes(), rollback.Counter(copy)
     serial, version = counter.read()
     assert str(version) == "17.2.1"
     counter.write(version, serial)

@@ -7,10 +7,12 @@ import pytest
 from released.record_control import CONF, files, typed
 from released.record_surface import surface
 
-from corolistener.cli import events, node, verbs
+from corolistener.cli import verbs
+from corolistener.cli.history import events
+from corolistener.cli.setup import node
 from corolistener.coroconf.tree import Document, parse
-from corolistener.daemon import settings
-from corolistener.daemon.notes import Log
+from corolistener.daemon.process.log import Log
+from corolistener.settings import schema
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/surface.txt"))
 CONTRADICTED = {
@@ -78,11 +80,11 @@ def test_a_document_can_be_made_without_its_indexes() -> None:
 
 def test_the_table_database_may_hold_anything_unless_it_names_a_directory(tmp_path: Path) -> None:
     (path := tmp_path / "settings").write_text('[database]\nhost = "db"\n')
-    loaded = settings.load(str(path))
+    loaded = schema.load(str(path))
     assert loaded.replicated
     assert (2, "unknown key 'host' in [database] is ignored") in [(each.line, each.text) for each in loaded.warnings]
     path.write_text('[database]\nhost = "db"\ndirectory = "/srv/data"\n')
-    assert [each.line for each in settings.problems(str(path))] == [2]
+    assert [each.line for each in schema.problems(str(path))] == [2]
 
 
 def test_the_log_has_former_codes_and_fields(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ would prove nothing, because the machine may be busy."""
 SWARM = """
 import sys
 from corolistener.sim.heap import collect_seldom
-from corolistener.sim.seeds import FAULTS_MS, draw, play
+from corolistener.sim.runs.seeds import FAULTS_MS, draw, play
 collect_seldom()
 for seed in range(int(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])):
     played = play(draw(seed, (3, 6), FAULTS_MS, (0, 12, 12)[seed // 2 % 3]))

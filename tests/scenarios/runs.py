@@ -1,8 +1,8 @@
 """Random runs for tests. A failure shows the command that repeats the run, and the shortest story that still fails."""
 
-from corolistener.sim import aimed
-from corolistener.sim.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
-from corolistener.sim.shrink import shrink
+from corolistener.sim.runs import aimed
+from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
+from corolistener.sim.runs.shrink import shrink
 
 
 def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5)) -> None:

@@ -36,10 +36,10 @@ from corolistener.engine import pump
 from corolistener.engine.pump import escaped
 from corolistener.errors import ConfigError, InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim import aimed, script
-from corolistener.sim.checkers import CoreFailed, Violated
-from corolistener.sim.hypervisor import Hypervisor
-from corolistener.sim.seeds import FAULTS_MS, Plan, draw, play
+from corolistener.sim.checkers.checker import CoreFailed, Violated
+from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.runs import aimed, script
+from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
 from .sabotages_doubles import DOUBLES

@@ -5,11 +5,11 @@ from typing import Any
 from corolistener.core.fencing import evidence, start_grace
 from corolistener.core.fencing.kinds import BySuspension, ByWatchdog
 from corolistener.core.ledger import witnesses
-from corolistener.core.membership import doubts
+from corolistener.core.membership import stale_replicas
 
 SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "fence agents do not wait at a start": [(start_grace, "over", lambda s, node, now: True)],
-    "a ledger that went back is a witness": [(doubts, "doubted", lambda hellos: {})],
+    "a ledger that went back is a witness": [(stale_replicas, "doubted", lambda hellos: {})],
     "a watchdog that stands still with its node is a proof": [
         (kind, "needs_clock", False) for kind in (ByWatchdog, BySuspension)
     ],

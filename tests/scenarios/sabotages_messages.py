@@ -3,12 +3,12 @@
 from typing import Any
 
 from corolistener.confchange import apply
-from corolistener.engine import speech
+from corolistener.engine import transport
 
 ENDLESS = 1 << 20
 
 
 MESSAGES: dict[str, list[tuple[Any, str, Any]]] = {
-    "long messages go in one piece": [(speech, name, ENDLESS) for name in ("SHORT_MOST", "BULK_MOST", "PACKET_MOST")],
+    "long messages go in one piece": [(transport, name, ENDLESS) for name in ("SHORT_MOST", "BULK_MOST", "PACKET_MOST")],
     "a pushed version rises by any step": [(apply, "STEP_MOST", 2**64)],
 }

@@ -5,7 +5,7 @@ from typing import Any
 
 from corolistener.core.configuration import change_requests
 from corolistener.core.mastership import mastership
-from corolistener.core.membership import belonging, connectivity, recount, view_changes
+from corolistener.core.membership import cluster_identity, connectivity, recount, view_changes
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import quorum
 from corolistener.core.model.config import NodeEntry
@@ -35,6 +35,6 @@ VOTES: dict[str, list[tuple[Any, str, Any]]] = {
     "a replica whose daemon is restarted is none": [(mastership, "returning", lambda s: ())],
     "votequorum is never told what it expects": [(recount, "reconcile", lambda s, now: None)],
     "a node stays although no ring lasts with it": [(connectivity, "reconcile", lambda s, now: None)],
-    "any corosync is the cluster's own": [(belonging, "foreign", lambda s: "")],
-    "any other version explains another address": [(belonging, "_may_have", _any_version)],
+    "any corosync is the cluster's own": [(cluster_identity, "foreign", lambda s: "")],
+    "any other version explains another address": [(cluster_identity, "_may_have", _any_version)],
 }

@@ -1,11 +1,11 @@
-"""Aimed runs (sim/aimed): a few seeds of each generator that are always the same, and some new ones."""
+"""Aimed runs (sim/runs/aimed): a few seeds of each generator that are always the same, and some new ones."""
 
 import os
 
 import pytest
 
-from corolistener.sim import aimed, script
-from corolistener.sim.seeds import play
+from corolistener.sim.runs import aimed, script
+from corolistener.sim.runs.seeds import play
 
 from .runs import passes_aimed
 

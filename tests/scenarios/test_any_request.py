@@ -25,8 +25,8 @@ from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, carriers_of, vms_of
 from corolistener.engine.journal import snapshot
 from corolistener.ids import NodeId
-from corolistener.sim.seeds import FAULTS_MS, Played, draw
-from corolistener.sim.world import World
+from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
+from corolistener.sim.world.world import World
 
 SEEDS = 8
 

@@ -11,8 +11,8 @@ from corolistener.core.mastership import election, mastership
 from corolistener.core.membership import view_changes
 from corolistener.core.membership.lease import Lease
 from corolistener.core.model.quorum import Quorum
-from corolistener.sim.seeds import draw, play
-from corolistener.sim.service_checkers import ServiceChecker
+from corolistener.sim.checkers.service import ServiceChecker
+from corolistener.sim.runs.seeds import draw, play
 
 SEEDS_MOST = 400
 

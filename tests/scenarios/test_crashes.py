@@ -6,9 +6,9 @@ import pytest
 
 from corolistener.core.model.edits import EditNode, PushText
 from corolistener.ids import NodeId
-from corolistener.sim import checkers
-from corolistener.sim.cluster import world
-from corolistener.sim.world import World
+from corolistener.sim.checkers import checker
+from corolistener.sim.runs.cluster import world
+from corolistener.sim.world.world import World
 
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 STARTS_AGAIN_MS = 300
@@ -97,6 +97,6 @@ def _crashed(situation: Callable[[World], NodeId], after: int) -> bool:
                 w.power_on(other)
                 w.start_daemon(other)
             daemon.crash_after = None
-            if checkers.unsettled(w) is None:
+            if checker.unsettled(w) is None:
                 return daemon.crashed
-    raise AssertionError(f"after a crash at action {after}: {checkers.unsettled(w)}")
+    raise AssertionError(f"after a crash at action {after}: {checker.unsettled(w)}")

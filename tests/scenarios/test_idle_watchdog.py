@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from corolistener.core.protocol.actions import SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.watchdog_actions import SwitchWatchdog
 from corolistener.ids import NodeId
-from corolistener.sim.script import Teller
-from corolistener.sim.vms import VmWorld
+from corolistener.sim.runs.script import Teller
+from corolistener.sim.world.vms import VmWorld
 
 N2 = NodeId(2)
 WORK = {

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.sim.large import opened, opens_within, started
+from corolistener.sim.runs.large import opened, opens_within, started
 
 
 @pytest.mark.parametrize("vms", [40, 4_200, 10_000])

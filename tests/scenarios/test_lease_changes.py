@@ -9,8 +9,8 @@ from corolistener.core.model.rows import Version
 from corolistener.core.protocol.events import Departure
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim import cluster
-from corolistener.sim.world import Options, World
+from corolistener.sim.runs import cluster
+from corolistener.sim.world.world import Options, World
 
 N3 = NodeId(3)
 USUAL_MS = Timing().lease_ms

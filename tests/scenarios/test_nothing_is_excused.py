@@ -12,10 +12,10 @@ from corolistener.core.mastership import mastership
 from corolistener.core.mastership.duties import Duty
 from corolistener.core.recovery import relocation
 from corolistener.core.vms import reconciler
-from corolistener.sim import script
-from corolistener.sim.checkers import Violated
-from corolistener.sim.seeds import draw, play
-from corolistener.sim.vm_checkers import VmChecker
+from corolistener.sim.checkers.checker import Violated
+from corolistener.sim.checkers.vms.checker import VmChecker
+from corolistener.sim.runs import script
+from corolistener.sim.runs.seeds import draw, play
 
 from . import sabotages
 

@@ -12,8 +12,8 @@ from corolistener.core.protocol.actions import FeedWatchdog, Multicast
 from corolistener.core.protocol.events import TimePassed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.ids import NodeId
-from corolistener.sim.seeds import FAULTS_MS, Played, draw
-from corolistener.sim.world import World
+from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
+from corolistener.sim.world.world import World
 
 EVERY = 7
 """One of this many passes without actions is repeated."""

@@ -10,8 +10,8 @@ import pytest
 
 from corolistener.core.protocol.actions import ShutDownVm, StartVm, SuspendVm
 from corolistener.core.vms import departure
-from corolistener.sim import vm_events, vm_times
-from corolistener.sim.script import Teller
+from corolistener.sim.machine import vm_events, vm_jobs
+from corolistener.sim.runs.script import Teller
 
 SEEDS = (1, 4, 7, 9, 14, 21)
 """These found a reboot after a migration (4, 7, 9), a needless back-off (1, 14) and a false `ledger-went-back` (21)."""
@@ -21,7 +21,7 @@ SEEDS = (1, 4, 7, 9, 14, 21)
 def busy_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make libvirt's events late, and let guests end at nearly the same time."""
     monkeypatch.setattr(vm_events, "NEWS_MS", (1, 1, 600))
-    monkeypatch.setattr(vm_times, "GUEST_ENDS_MS", (300, 300, 600))
+    monkeypatch.setattr(vm_jobs, "GUEST_ENDS_MS", (300, 300, 600))
 
 
 def cluster(seed: int, nodes: int) -> Teller:

@@ -2,8 +2,8 @@
 
 Write a story for each bug that a seed finds, before you fix the bug: a seed gives another run as soon as the faults change.
 
-A seed determines a cluster and its faults (sim/seeds). Checkers run after every event. At the end all faults are healed, and
-the cluster must settle. `scripts/sim` plays many seeds; `corolistener simulate --seed SEED` shows the story of one.
+A seed determines a cluster and its faults (sim/runs/seeds). Checkers run after every event. At the end all faults are healed,
+and the cluster must settle. `scripts/sim` plays many seeds; `corolistener simulate --seed SEED` shows the story of one.
 """
 
 import os

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.sim.seeds import draw, play
+from corolistener.sim.runs.seeds import draw, play
 
 from .runs import passes
 

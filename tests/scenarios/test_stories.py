@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.sim import script
+from corolistener.sim.runs import script
 
 HERE = Path(__file__).parent
 STORIES = sorted(HERE.glob("*/*.txt"))

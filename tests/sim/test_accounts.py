@@ -6,10 +6,11 @@ from corolistener.core.model.config import OnTakeover, Timing
 from corolistener.core.model.rows import Ledger, Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
-from corolistener.sim import accounts, cluster
-from corolistener.sim.vms import STORAGE, VmWorld, read_options, read_vm
-from corolistener.sim.votes_faults import VOTES_FAULTS
-from corolistener.sim.world import Options, World
+from corolistener.sim.faults.votes import VOTES_FAULTS
+from corolistener.sim.runs import cluster
+from corolistener.sim.world import accounts
+from corolistener.sim.world.vms import STORAGE, VmWorld, read_options, read_vm
+from corolistener.sim.world.world import Options, World
 
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 

@@ -1,17 +1,17 @@
-"""sim/cluster plugs the checkers and the VMs into a world that does not depend on them."""
+"""sim/runs/cluster plugs the checkers and the VMs into a world that does not depend on them."""
 
 import subprocess
 import sys
 
-from corolistener.sim import cluster
-from corolistener.sim.vms import VmOptions
-from corolistener.sim.world import Options
+from corolistener.sim.runs import cluster
+from corolistener.sim.world.vms import VmOptions
+from corolistener.sim.world.world import Options
 
 
 def test_the_world_imports_neither_checkers_nor_vms() -> None:
-    code = "import sys, corolistener.sim.world; print(*sys.modules)"
+    code = "import sys, corolistener.sim.world.world; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120).split()
-    assert not {"corolistener.sim.checkers", "corolistener.sim.vms"} & set(loaded)
+    assert not {"corolistener.sim.checkers.checker", "corolistener.sim.world.vms"} & set(loaded)
 
 
 def test_vms_from_the_options_are_checked() -> None:

@@ -13,9 +13,9 @@ from corolistener.core.model import edits
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, TicketedAction, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.effects.confdist import ConfigFile
+from corolistener.effects.config.distribution import ConfigFile
 from corolistener.ids import NodeId, Ticket
-from corolistener.sim import conffile
+from corolistener.sim.machine import conffile
 
 N1, N4 = NodeId(1), NodeId(4)
 MEMBERS = (N1, NodeId(2))

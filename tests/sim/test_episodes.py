@@ -4,9 +4,9 @@ from itertools import pairwise
 from random import Random
 
 from corolistener.ids import NodeId
-from corolistener.sim.episodes import LOST, episodes
-from corolistener.sim.faults import ALL_CONDITIONS, entry
-from corolistener.sim.vm_faults import ITS
+from corolistener.sim.faults.registry import ALL_CONDITIONS, entry
+from corolistener.sim.faults.vms import ITS
+from corolistener.sim.runs.episodes import LOST, episodes
 
 NODES = [NodeId(1), NodeId(2), NodeId(3)]
 BEGIN, END = 10_000, 40_000

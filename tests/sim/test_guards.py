@@ -4,9 +4,9 @@ import pytest
 
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.ids import NodeId
-from corolistener.sim.agents import Agent, Manner
 from corolistener.sim.heap import Chance, Heap
-from corolistener.sim.watchdog import Watchdog
+from corolistener.sim.machine.agents import Agent, Manner
+from corolistener.sim.machine.watchdog import Watchdog
 
 
 def test_a_watchdog_bites_so_long_after_its_last_feed() -> None:

@@ -9,11 +9,11 @@ from corolistener.core.protocol.actions import MarkVm, ResumeVm, StartVm, StopVm
 from corolistener.core.protocol.events import Event, HypervisorLost, InstanceChanged, Listed, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId, Ticket, VmName
-from corolistener.sim.executions import Executions
 from corolistener.sim.heap import Chance, Heap
-from corolistener.sim.hypervisor import Hypervisor
-from corolistener.sim.instances import definition
-from corolistener.sim.vm_jobs import VmAction
+from corolistener.sim.machine.executions import Executions
+from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.machine.instances import definition
+from corolistener.sim.machine.vm_jobs import VmAction
 
 N1, N2 = NodeId(1), NodeId(2)
 A = VmName("a")

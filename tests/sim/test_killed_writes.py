@@ -6,7 +6,7 @@ from corolistener.core.model.rows import EMPTY, Version
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId, Ticket
-from corolistener.sim.cluster import world
+from corolistener.sim.runs.cluster import world
 
 LATE = Record(Ticket(10**6), Version(10**6, 0, 0, "run-1"), EMPTY, whole=False)
 ONE, SEEDS = NodeId(1), range(20)

@@ -6,13 +6,13 @@ import pytest
 
 from corolistener.core.membership import view_changes
 from corolistener.ids import NodeId
-from corolistener.sim import script
-from corolistener.sim.conditions import CONDITIONS
-from corolistener.sim.faults import FAULTS, VOTES_FAULTS, Entry, entry, inject
-from corolistener.sim.list_faults import LIST_FAULTS
-from corolistener.sim.process_faults import PROCESS_FAULTS
-from corolistener.sim.seeds import Plan, Played, draw, play
-from corolistener.sim.shrink import shortest, shrink
+from corolistener.sim.faults.conditions import CONDITIONS
+from corolistener.sim.faults.nodelist import LIST_FAULTS
+from corolistener.sim.faults.processes import PROCESS_FAULTS
+from corolistener.sim.faults.registry import FAULTS, VOTES_FAULTS, Entry, entry, inject
+from corolistener.sim.runs import script
+from corolistener.sim.runs.seeds import Plan, Played, draw, play
+from corolistener.sim.runs.shrink import shortest, shrink
 
 SEEDS = range(6)
 

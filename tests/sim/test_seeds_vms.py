@@ -3,10 +3,10 @@
 import pytest
 
 from corolistener.ids import NodeId
-from corolistener.sim import script
-from corolistener.sim.faults import ALL_CONDITIONS, ALL_FAULTS, entry
-from corolistener.sim.seeds import FAULTS_MS, Plan, Played, draw, play
-from corolistener.sim.vm_conditions import VM_CONDITIONS
+from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
+from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
+from corolistener.sim.runs import script
+from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw, play
 
 SEEDS = range(4)
 

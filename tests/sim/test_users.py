@@ -1,7 +1,7 @@
 """A user's action on a VM excuses the cluster only as long as it explains the VM's state."""
 
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.users import TOLD_MS, Users
+from corolistener.sim.world.users import TOLD_MS, Users
 
 A, ONE, TWO = VmName("a"), NodeId(1), NodeId(2)
 

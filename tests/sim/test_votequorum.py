@@ -1,8 +1,8 @@
 """The virtual votequorum behaves as the real one was observed to behave."""
 
 from corolistener.ids import NodeId
-from corolistener.sim import votequorum as v
-from corolistener.sim.votequorum import Counting, FileRead, QuorumOptions, file_read, read_quorum
+from corolistener.sim.corosync import votequorum as v
+from corolistener.sim.corosync.votequorum import Counting, FileRead, QuorumOptions, file_read, read_quorum
 
 NODES = [NodeId(number) for number in range(1, 6)]
 

@@ -15,8 +15,8 @@ from corolistener.core.protocol import actions, events
 from corolistener.core.state import State
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
-from corolistener.sim.cluster import world
-from corolistener.sim.world import World
+from corolistener.sim.runs.cluster import world
+from corolistener.sim.world.world import World
 from corolistener.wire import values
 
 

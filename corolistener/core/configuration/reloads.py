@@ -6,7 +6,7 @@ whose file differs gives way, and the other nodes delay fencing until it has had
 
 from corolistener.core.configuration import coordinator
 from corolistener.core.configuration.scope import ConfigurationScope
-from corolistener.core.protocol.corosync_actions import MendConfig
+from corolistener.core.protocol.actions import MendConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner

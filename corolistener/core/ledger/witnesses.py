@@ -3,7 +3,7 @@
 A committed change is on the disks of a majority. So every majority includes a disk with that change, unless a disk loses data
 or is rolled back to an older state. A node with such a disk is *doubted*. There are two ways to detect this:
 
-- The node reports it: the identifying marks in its ledger file do not match (effects/ledger_sqlite), so the file was restored
+- The node reports it: the identifying marks in its ledger file do not match (effects/ledger/sqlite), so the file was restored
   or copied.
 - Another member has recorded that the node once announced a newer version than the node has now. Each node stores the versions
   that the others announced (`Replica.heard`), and sends them in its Hello. This also detects a whole disk that was restored.
@@ -30,7 +30,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection
 
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.membership import doubts
+from corolistener.core.membership import stale_replicas
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.log_codes import NoteCode
@@ -115,7 +115,9 @@ def _begun_only(s: LedgerScope) -> bool:
 
 def _strangers(s: LedgerScope) -> dict[NodeId, str]:
     there = {node: s.group.peers[node] for node in s.group.present}
-    return doubts.strangers({node: peer.owner for node, peer in there.items()}, any(peer.owned for peer in there.values()))
+    return stale_replicas.strangers(
+        {node: peer.owner for node, peer in there.items()}, any(peer.owned for peer in there.values())
+    )
 
 
 def _new(s: LedgerScope, node: NodeId) -> bool:

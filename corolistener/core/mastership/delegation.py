@@ -13,10 +13,10 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import inputs
+from corolistener.core.protocol.actions import RelocateVms
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.protocol.service_actions import RelocateVms
 from corolistener.ids import Instant, Ticket
 
 

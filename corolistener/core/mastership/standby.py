@@ -6,10 +6,10 @@ diverged. After a change of master, the action fails until the new master's serv
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import FollowDatabase
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.protocol.service_actions import FollowDatabase
 from corolistener.ids import Instant, Ticket
 
 PATIENT_TIMES = 8

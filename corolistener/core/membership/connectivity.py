@@ -12,9 +12,8 @@ from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import rank
-from corolistener.core.protocol.corosync_actions import StartCorosync, StopCorosync
-from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.link_events import LinksSurveyed
+from corolistener.core.protocol.actions import StartCorosync, StopCorosync
+from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket

@@ -7,7 +7,7 @@ members, no new exchange of Hellos (a round) is needed. During a round, the prev
 
 from dataclasses import dataclass
 
-from corolistener.core.membership import doubts
+from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.levels import FIRST, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
@@ -116,7 +116,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     force = committed if committed is not None and committed.config.version > first.agreed.version else None
     shut_out = _quarantined(hellos, current, behind)
     holders, unattended = _possible_holders(hellos, current)
-    doubtful = doubts.doubted(hellos)
+    doubtful = stale_replicas.doubted(hellos)
     return Formed(
         peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
         agreed=force.config if force is not None else first.agreed,

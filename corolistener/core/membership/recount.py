@@ -11,7 +11,7 @@ from collections.abc import Collection
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import Quorum
-from corolistener.core.protocol.corosync_actions import TellExpected
+from corolistener.core.protocol.actions import TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from corolistener.core.membership import admission, belonging
+from corolistener.core.membership import admission, cluster_identity
 from corolistener.core.membership.facts import (
     CorosyncGone,
     DaemonAbsent,
@@ -79,11 +79,11 @@ def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
 
 def weigh(s: MembershipScope) -> Facts:
     """Decide whether this node is quorate. corosync's report of quorum is accepted only if the ring has a majority of all votes
-    (core/model/quorum), and if this corosync belongs to the cluster in corosync.conf (core/membership/belonging)."""
+    (core/model/quorum), and if this corosync belongs to the cluster in corosync.conf (core/membership/cluster_identity)."""
     quorum = s.quorum
     yield from _weigh_all(s)
     enough = not s.matched or not quorum.needed or quorum.most(s.group.ring_nodes, quorum.device)
-    if why := belonging.foreign(s):
+    if why := cluster_identity.foreign(s):
         s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)

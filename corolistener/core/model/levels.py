@@ -9,7 +9,7 @@ FIRST = 1
 PROTOCOL = 3
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
-"""The first level at which long messages are sent in parts (engine/speech)."""
+"""The first level at which long messages are sent in parts (engine/transport)."""
 OWNER_SINCE = 2
 """The first level that stores the ledger's owner. Level 1 drops the owner, and all fields of rows that it does not know."""
 STAYING_SINCE = 2

@@ -12,18 +12,15 @@ The engine guarantees the following to every effect:
 from dataclasses import dataclass
 from enum import Enum
 
-from corolistener.core.model.config import CloudAddress, ConfigId
+from corolistener.core.model.config import CloudAddress, ConfigId, NodeEntry
 from corolistener.core.model.edits import Change
-from corolistener.core.model.rows import Rows, Version
+from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.corosync_actions import MendConfig, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import Policy
-from corolistener.core.protocol.service_actions import BackgroundAction
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
@@ -353,6 +350,84 @@ class Answer:
 @dataclass(frozen=True, slots=True)
 class Leave:
     """The daemon may exit: it has released everything, and its `Farewell` message was delivered or is undeliverable."""
+
+
+@dataclass(frozen=True, slots=True)
+class TellExpected:
+    """Set the expected votes of votequorum on every member. Lane `corosync`."""
+
+    ticket: Ticket
+    votes: int
+
+
+@dataclass(frozen=True, slots=True)
+class StopCorosync:
+    """Stop corosync on this node, and keep it stopped. Lane `corosync`."""
+
+    ticket: Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class StartCorosync:
+    """Start corosync on this node. Lane `corosync`."""
+
+    ticket: Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class MendConfig:
+    """If corosync.conf must give way to the file of most nodes, replace it, and make corosync use the new file. Lane `config`.
+
+    `known` is the file that the daemon last stored or accepted. The outcome has a `cluster` only if the file was replaced.
+    """
+
+    ticket: Ticket
+    known: ConfigId
+    in_force: ConfigId
+
+
+@dataclass(frozen=True, slots=True)
+class FollowDatabase:
+    """Make this node's PostgreSQL server a standby of the server at the address `primary`.
+
+    This can take long if the data must be copied again, so any other action of lane `service` cancels this action. `name` is
+    the name by which this node identifies itself to the primary.
+    """
+
+    ticket: Ticket
+    primary: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RelocateVms:
+    """Run the hook `relocate` for these VMs, whose nodes are proven to be off. `nodes`: the members that may get VMs. The
+    action may outlast the lease, because the hook starts no VM itself: it can only send requests."""
+
+    ticket: Ticket
+    vms: tuple[Placed, ...]
+    nodes: tuple[NodeEntry, ...]
+
+
+BackgroundAction = FollowDatabase | RelocateVms
+
+
+@dataclass(frozen=True, slots=True)
+class DisarmWatchdog:
+    """Disarm the watchdog permanently. Lane `watchdog`."""
+
+    ticket: Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchWatchdog:
+    """Stop the watchdog of an idle node if the device allows it, or arm it again with the same timeout. Lane `watchdog`.
+
+    Feeds have no effect while the watchdog is stopped.
+    """
+
+    ticket: Ticket
+    on: bool
 
 
 TicketedAction = (

@@ -10,7 +10,6 @@ from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Lock
-from corolistener.core.protocol.link_events import CorosyncReloaded, Linked, LinksSurveyed
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, Ticket, VmName
@@ -358,6 +357,29 @@ class LedgerAsked:
 @dataclass(frozen=True, slots=True)
 class TimePassed:
     """The deadline that the core requested has been reached."""
+
+
+@dataclass(frozen=True, slots=True)
+class Linked:
+    """The nodes (sorted) that are in their startup grace period and whose corosync runs, as a connected knet link shows."""
+
+    nodes: tuple[NodeId, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LinksSurveyed:
+    """The result of a link survey: for each node that answered, the nodes that it reports as reachable (sorted).
+
+    A node is reachable if a knet link to it is connected. If the local corosync is stopped, every node that answers the survey
+    counts as reachable from here.
+    """
+
+    links: tuple[tuple[NodeId, tuple[NodeId, ...]], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CorosyncReloaded:
+    """corosync has read its file again, or has tried to. All nodes of the ring do this together, each with its own file."""
 
 
 Event = (

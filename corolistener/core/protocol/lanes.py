@@ -5,16 +5,19 @@ from typing import Literal, assert_never
 from corolistener.core.protocol.actions import (
     AnnounceAddress,
     CancelFence,
+    DisarmWatchdog,
     DropAddress,
     EditVm,
     FeedWatchdog,
     Fence,
+    FollowDatabase,
     HoldAddress,
     InstallConfig,
     KeepDefinitions,
     KillNode,
     KillService,
     MarkVm,
+    MendConfig,
     MigrateVm,
     PrepareConfig,
     ReadConfig,
@@ -22,21 +25,23 @@ from corolistener.core.protocol.actions import (
     Record,
     ReleaseLock,
     ReloadConfig,
+    RelocateVms,
     ResumeVm,
     ShutDownVm,
+    StartCorosync,
     StartService,
     StartVm,
+    StopCorosync,
     StopService,
     StopVm,
     SuspendVm,
+    SwitchWatchdog,
     TakeDatabase,
     TakeLock,
+    TellExpected,
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.corosync_actions import MendConfig, StartCorosync, StopCorosync, TellExpected
-from corolistener.core.protocol.service_actions import FollowDatabase, RelocateVms
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 
 LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
 """Kinds of lanes. One effect carries out all actions of a kind."""

@@ -55,7 +55,7 @@ class Hello:
     - `ledger`: the sender's newest ledger version.
     - `doubted`: True if the sender's ledger cannot be trusted to show which changes were committed.
     - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
-    - `owner`: the cluster that owns the sender's ledger (core/membership/doubts).
+    - `owner`: the cluster that owns the sender's ledger (core/membership/stale_replicas).
     - `owned`: True if the ledger has had a change. Every majority then includes a node that has stored the owner.
     - `later`: data that a future release adds to the sender's row in `Ledger.known`.
     """

@@ -4,7 +4,7 @@ from enum import Enum
 
 
 class Reason(Enum):
-    """Why an action is taken. The text for users is in cli/render."""
+    """Why an action is taken. The text for users is in cli/common/render."""
 
     ELECTED = "elected"
     ADOPTED = "adopted"

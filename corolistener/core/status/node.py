@@ -1,4 +1,4 @@
-"""Status of this node, and what it knows about the other nodes. Data only: cli/render formats it."""
+"""Status of this node, and what it knows about the other nodes. Data only: cli/common/render formats it."""
 
 from dataclasses import dataclass
 
@@ -6,7 +6,7 @@ from corolistener.core.fencing import agents, proofs, start_grace
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import address, differences, election, mastership
 from corolistener.core.mastership.differences import Difference
-from corolistener.core.membership import belonging
+from corolistener.core.membership import cluster_identity
 from corolistener.core.membership.links import broken_pairs
 from corolistener.core.model.config import ConfigId, ProofKind
 from corolistener.core.model.rows import Panic, Version
@@ -167,7 +167,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         owed=tuple(_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *agents.resisting(s)})),
         proven=tuple((node, proof.kind.value) for node, proof in sorted(s.replica.ledger.proofs.items())),
         panic=s.replica.ledger.panic,
-        foreign=belonging.foreign(s),
+        foreign=cluster_identity.foreign(s),
         differences=differences.differences(s),
         appeared=tuple(address.appeared(s, now)),
         rolled_back=_rolled_back(s, now),

@@ -29,7 +29,7 @@ from corolistener.core.protocol.events import DefinitionSeen, HypervisorLost, In
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import arrivals, image_locks, inventory, pauses, rogues, start_order, targets, troubles, unlisted
+from corolistener.core.vms import arrivals, failures, image_locks, inventory, pauses, rogues, start_order, targets, unlisted
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
@@ -180,9 +180,9 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
 
 
 def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
-    troubles.noted(s, instance, now)
+    failures.noted(s, instance, now)
     row = s.replica.ledger.row_of(instance.vm)
-    target = troubles.postponed(s, instance, row, _by_placement(s, name, instance, row, given, now), now)
+    target = failures.postponed(s, instance, row, _by_placement(s, name, instance, row, given, now), now)
     if _in_panic(s, row, target, given) or unlisted.is_exempt(s, name, now):
         return
     target = _by_departure(s, name, instance, row, given, target)
@@ -211,7 +211,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
     if sure and row is not None:
         if not held and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
-        troubles.troubled(s, instance, row)
+        failures.troubled(s, instance, row)
         arrivals.follow(s, instance, row, now)
     target = targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
     return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target

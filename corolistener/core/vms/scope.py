@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
-from corolistener.core.vms.carrier import Leaving, Watchdog
 from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.local_state import Leaving, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)

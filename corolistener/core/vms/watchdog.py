@@ -4,11 +4,10 @@ from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.protocol.actions import FeedWatchdog, Until
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.protocol.watchdog_actions import DisarmWatchdog, SwitchWatchdog
 from corolistener.core.vms import unlisted
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket

@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
-from corolistener.effects import files, trust
 from corolistener.effects.store.record import HEAD, LOCK_S, check, for_sqlite
+from corolistener.host import files, trust
 
 Row = dict[str, Any]
 """Columns or parameters by name."""

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from corolistener.effects import files
 from corolistener.effects.store import periods
 from corolistener.effects.store.connection import Connection, Row, Run, SqliteFile, inserting, without_collection
 from corolistener.effects.store.record import Limits, from_sqlite
 from corolistener.errors import ConfigError, EffectError
+from corolistener.host import files
 
 TRIM = 1000
 """Maximum number of old events that one `add` deletes. This is more than `add` inserts, so an oversized store shrinks."""

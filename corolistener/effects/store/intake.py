@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from corolistener.effects import files
 from corolistener.effects.store.record import Record
+from corolistener.host import files
 
 SIZE = 4 << 20
 """Size of the file in bytes, enough for 10,000 events of 400 bytes. A daemon that logs little uses only the first pages."""

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
-from corolistener.effects import files
+from corolistener.host import files
 
 NAME = "last-words"
 SIZE_MOST = 1 << 20

@@ -13,9 +13,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
-from corolistener.effects import files, trust
 from corolistener.effects.store.record import HEAD, LOCK_S, check, connecting, for_sqlite, from_sqlite, storable
 from corolistener.errors import ConfigError, EffectError
+from corolistener.host import files, trust
 
 
 class Row(TypedDict):
@@ -35,7 +35,7 @@ class Row(TypedDict):
 
 
 class Past(NamedTuple):
-    """The state of the cluster as the node `observer` saw it at a given time, in the format of daemon/overview.
+    """The state of the cluster as the node `observer` saw it at a given time, in the format of history/overview.
 
     - `last`: the time of the observer's last event before the given time.
     - `alive`: True if the same daemon process wrote both that event and the next event. None if there is no next event.

@@ -15,7 +15,7 @@ LOCK_S = 10.0
 """How long to wait for another process to unlock the SQLite file."""
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
 LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
-"""Codes of the events that are evaluated by programs, not only shown to users. See daemon/catalogue_history."""
+"""Codes of the events that are evaluated by programs, not only shown to users. See logs/catalogue."""
 POSTGRESQL: dict[str, str | int] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,

@@ -21,11 +21,11 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from corolistener.effects import files
 from corolistener.effects.store.connection import Row
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.intake import NOWHERE, Intake, Queued
 from corolistener.effects.store.record import Limits, Place, Record, storable
+from corolistener.host import files
 
 MOST = 10_000
 """Maximum number of events that can wait in memory until they are written to disk."""

@@ -97,7 +97,7 @@ def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
 MASTERSHIP = _periods("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
 NODE = _periods("node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON)
 VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
-"""In the tables MASTERSHIP, NODE and VM, the column `answer` has all facts that the command `why` needs (daemon/overview)."""
+"""In the tables MASTERSHIP, NODE and VM, the column `answer` has all facts that the command `why` needs (history/overview)."""
 PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
 OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
 """The history of VMs that should be running, but that no node is starting."""

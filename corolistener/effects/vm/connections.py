@@ -1,6 +1,6 @@
 """Manages the connections to one libvirtd, and receives libvirt's events.
 
-libvirt's calls block, so each runs in a thread (effects/hanging_call), on a connection that no other thread uses. libvirt 9.0
+libvirt's calls block, so each runs in a thread (host/threads), on a connection that no other thread uses. libvirt 9.0
 crashes the process if two calls are in flight on one connection to a libvirtd that hangs, or if a connection is closed during a
 call. So one connection only receives events, and each other connection carries one call at a time. A shared connection would
 gain little, because libvirtd handles only five concurrent calls per client.
@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 
 import libvirt
 
-from corolistener.effects.hanging_call import detached
+from corolistener.host.threads import detached
 
 KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""

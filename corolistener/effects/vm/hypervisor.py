@@ -28,7 +28,6 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import leftovers, operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
 from corolistener.effects.vm.files import DefinitionFiles
@@ -40,6 +39,7 @@ from corolistener.effects.vm.sights import Announced, same_instance
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId, VmName
 
 T = TypeVar("T")

@@ -12,7 +12,6 @@ from typing import TypeVar
 
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Outcome
-from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Fault, Lines, plainly
 from corolistener.effects.vm.operations import Call, Guard, Keep
@@ -20,6 +19,7 @@ from corolistener.effects.vm.settings import VmSettings, target
 from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
 from corolistener.errors import EffectError
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId, VmName
 
 VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | MigrateVm | ShutDownVm | EditVm

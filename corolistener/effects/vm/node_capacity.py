@@ -7,12 +7,12 @@ from functools import partial
 
 from corolistener.core.model.needs import bounded
 from corolistener.core.model.vm import Capacity
-from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm.connections import Lines, within
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import reached
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
 ASK_S, PROBE_S = 15.0, 3.0

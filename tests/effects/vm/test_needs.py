@@ -11,9 +11,9 @@ from lab.hypervisor import domain_xml
 
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
-from corolistener.effects.hanging_call import detached
 from corolistener.effects.vm import node_capacity
 from corolistener.effects.vm.needs import on_disk
+from corolistener.host.threads import detached
 
 from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
 

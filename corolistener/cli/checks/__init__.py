@@ -1,0 +1,1 @@
+"""`corolistener check` and its checks, by topic."""

@@ -1,0 +1,427 @@
+"""Check the settings, corosync.conf, this machine, corosync and the other nodes for mistakes, before they cause a failure.
+
+Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. The exit status is 1 if
+there is an error. All checks run in parallel and time out after about one second, because a disk or a program may hang.
+"""
+
+import argparse
+import dataclasses
+import hashlib
+import json
+import os
+import stat
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.checks import fencing, host, permissions, ports, vms
+from corolistener.cli.checks import ring as check_ring
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
+from corolistener.cli.common import render
+from corolistener.cli.common.parser import Parser
+from corolistener.client import ClientError, connect_to_read
+from corolistener.core.protocol import commands
+from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.problems import Severity
+from corolistener.coroconf.tree import Document, parse
+from corolistener.coroconf.validate import problems
+from corolistener.corosync.errors import CsError, LibraryUnavailable
+from corolistener.effects.config.corosync_check import objection
+from corolistener.effects.keys.keys import AUTHKEY, load_keys
+from corolistener.effects.service.probes import Needs, directories, exists
+from corolistener.effects.service.probes import problems as problems_here
+from corolistener.errors import ConfigError
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.local_node import devices_with, node_here
+from corolistener.host.threads import started
+from corolistener.settings import last_good
+from corolistener.settings import schema as settings_module
+
+LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
+FUTURE_S = 60
+"""A file timestamp more than this many seconds in the future indicates a wrong clock."""
+FILES_S, RING_S, ALL_S = 0.5, 0.8, 1.2
+"""Three deadlines, in seconds after `check` starts: to read corosync.conf, to get corosync's answer, and to finish all
+checks."""
+DAEMON_S = 0.8
+UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+
+
+def arguments(parser: Parser) -> None:
+    """Add the argument --json."""
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the findings. Return 1 if there is an error, else 0."""
+    # Report a loss of quorum first, because it is the cause of most other findings.
+    found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
+    if args.json:
+        print(json.dumps([dataclasses.asdict(finding) for finding in found], indent=2))
+    else:
+        print("\n".join(map(str, found)))
+    return int(any(finding.level == ERROR for finding in found))
+
+
+def findings(config: str | None) -> Iterator[Finding]:
+    """Yield all findings, in the order in which they should be corrected."""
+    start = time.monotonic()
+    try:
+        examined = within(start + ALL_S, lambda: settings_module.examine(config))
+    except TimeoutError:
+        yield Finding(ERROR, "settings", f"a disk: {SILENT}, and nothing else is checked", config or settings_module.PATH)
+        return
+    for problem in examined.problems:
+        yield Finding(ERROR, "settings", problem.why, problem.path, problem.line)
+    for warning in examined.warnings:
+        yield Finding(WARNING, "settings", warning.text, warning.path, warning.line)
+    if examined.settings is None:
+        yield Finding(WARNING, "settings", "all other checks are skipped until the settings can be read")
+        yield from _last_good(config)
+        return
+    settings = examined.settings
+    yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
+    asked = started(check_ring.ask)
+    document, facts, told = _corosync_conf(settings.cluster.corosync_conf, start + FILES_S)
+    yield from told
+    found = Found(settings, document, facts)
+    apart = run_all([*HERE, *_places(found), *vms.checks(found)], found, start + ALL_S)
+    ring, told = _corosync(asked, start + RING_S)
+    yield from told
+    yield from run_all(WITH_RING, dataclasses.replace(found, ring=ring), start + ALL_S)()
+    yield from apart()
+
+
+def _places(found: Found) -> list[Check]:
+    """Return a separate check for each directory that the daemon writes to, because the directories may be on different
+    disks."""
+    return [
+        Check("room", partial(host.room, what, path), f"the disk of {path}", grave=True)
+        for what, path in host.places(found).items()
+    ]
+
+
+def _last_good(config: str | None) -> Iterator[Finding]:
+    """Report which settings a running daemon uses while the settings file is invalid."""
+    try:
+        with connect_to_read(last_good.run_directory(config), DAEMON_S) as daemon:
+            unusable = daemon.status().get("unusable")
+    except ClientError:
+        return
+    how = (
+        "runs with the last good settings"
+        if unusable
+        else "has not reloaded the file yet; after a restart it will use the last good settings"
+    )
+    yield Finding(WARNING, "daemon", f"it {how}")
+
+
+def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None, list[Finding]]:
+    """Read corosync.conf, and return (parsed document, extracted values, findings).
+
+    The document and the values may be None after an error.
+    """
+    topic = "corosync.conf"
+    try:
+        document = parse(within(end, Versions(path).read), path)
+    except TimeoutError:
+        return None, None, [Finding(ERROR, topic, f"a disk: {SILENT}", path)]
+    except ConfigError as error:
+        quoted = f": {error.text.strip()!r}" if error.text.strip() else ""
+        return None, None, [Finding(ERROR, topic, error.why + quoted, error.path, error.line)]
+    listed = [each for each in problems(document) if (each.code, each.severity) != ("crypto", Severity.INFO)]  # see `_safety`
+    told = [Finding(LEVELS[each.severity], topic, each.text, path, each.line) for each in listed]
+    try:
+        facts = read_facts(document)
+    except ConfigError:  # problems() has already reported this error
+        return document, None, told
+    text = f"{path}: version {facts.config_version}, cluster {facts.cluster_name!r}, {len(facts.nodes)} nodes"
+    return document, facts, [*told, Finding(OK, topic, text)]
+
+
+def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
+    """Wait until the pending corosync query (`asked`) finishes or the deadline `end` passes.
+
+    Return corosync's state (None on failure), and a finding that reports whether corosync responds.
+    """
+    try:
+        ring = asked.result(max(0.0, end - time.monotonic()))
+    except TimeoutError:
+        return None, [Finding(ERROR, "corosync", SILENT)]
+    except LibraryUnavailable:
+        return None, [Finding(ERROR, "corosync", "it does not run, or is not reachable from this process")]
+    except CsError as error:
+        return None, [Finding(ERROR, "corosync", f"the query failed: {error}")]
+    return ring, [Finding(OK, "corosync", "running and responding")]
+
+
+def _node(found: Found) -> Iterator[Finding]:
+    """Find this machine in the nodelist, and check that corosync runs with the node id of that entry."""
+    if found.facts is None:
+        return
+    here = node_here(found.facts.nodes)
+    entry = found.facts.node(here) if here is not None else None
+    if entry is None:
+        listed = ", ".join(address for node in found.facts.nodes for address in node.addresses[:1]) or "none"
+        text = f"no address of this machine is in the nodelist ({listed})"
+        yield Finding(ERROR, "node", text, found.settings.cluster.corosync_conf)
+        return
+    yield Finding(OK, "node", f"this is node {entry.nodeid}, {entry.addresses[0]}, priority {entry.prio}")
+    name = found.said("totem.cluster_name")
+    if name is not None and name != found.facts.cluster_name:
+        text = f"corosync runs cluster {name}, the file says {found.facts.cluster_name or 'none'}"
+        yield Finding(ERROR, "node", f"{text}: systemctl restart corosync")
+    local = found.said("runtime.votequorum.this_node_id")
+    if isinstance(local, int) and local != entry.nodeid:
+        yield Finding(ERROR, "node", f"corosync runs as node {local}, but the addresses are those of node {entry.nodeid}")
+
+
+def _startable(found: Found) -> Iterator[Finding]:
+    """Check that the corosync program on this machine accepts corosync.conf."""
+    if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
+        return  # other checks report an invalid file, or a machine that is not in the nodelist
+    if why := objection(found.document.to_bytes()):
+        yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
+
+
+def _address(found: Found) -> Iterator[Finding]:
+    """Check that the device of the cloud IP exists here."""
+    address = found.settings.address
+    if address is None:
+        return
+    where = f"{address.ip}/{address.prefix} on {address.device}"
+    if exists(address.device):
+        yield Finding(OK, "cloud IP", where)
+    else:
+        yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
+
+
+def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
+    """Report each network device that has the cloud IP although the daemon does not hold the address there.
+
+    `status` is the daemon's status, or None if the daemon is not running.
+    """
+    address, told = found.settings.address, (status or {}).get("address") or {}
+    if address is None:
+        return
+    held = (address.device,) if told.get("state") in ("held", "in-doubt") else ()
+    if astray := [name for name in devices_with(address.ip) if name not in held]:
+        what = "the daemon does not hold it there" if status else "no daemon is running to remove it"
+        yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(astray)}, and {what}: `ip addr del`")
+    for each in told.get("appeared", ()):  # an older daemon does not send this key
+        yield Finding(WARNING, "cloud IP", f"{render.appeared(each)}: remove it from the network settings")
+
+
+def _service(found: Found) -> Iterator[Finding]:
+    """Check that the service's hooks are executable.
+
+    The main hook is checked even if the service is a systemd unit, because the hook controls the unit.
+    """
+    service = found.settings.service
+    if service.unit:
+        yield Finding(OK, "service", f"systemd unit {service.unit}")
+    for name, program in (("hook", service.hook), ("moved", service.moved)):
+        if program is None:
+            continue
+        if os.path.isfile(program) and os.access(program, os.X_OK):
+            yield Finding(OK, "service", f"{name} {program}")
+        else:
+            yield Finding(ERROR, "service", f"{name}: no program exists at this path, or it is not executable", program)
+
+
+def _database(found: Found) -> Iterator[Finding]:
+    """Check the setup of the service's PostgreSQL server.
+
+    systemd must not start the server at boot, because the server could come up as a second primary.
+    """
+    database = found.settings.database
+    if database.directory is None:
+        return
+    if not os.access(database.hook, os.X_OK):
+        yield Finding(ERROR, "database", "hook: no program exists at this path, or it is not executable", database.hook)
+    if not os.path.exists(database.directory):
+        yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
+    for unit, mend in _starters(database.directory, database.unit).items():
+        if host.enabled(unit):
+            yield Finding(ERROR, "database", f"{unit} starts with the machine: {mend}")
+
+
+def _starters(directory: str, unit: str | None) -> dict[str, str]:
+    """Return the systemd units that could start PostgreSQL at boot, each with instructions on how to prevent this.
+
+    Debian's own unit starts the server unless start.conf contains `manual`.
+    """
+    version, name = Path("/", directory).parts[-2:]
+    own = {unit.removesuffix(".service"): f"`systemctl disable {unit}`"} if unit is not None else {}
+    file = f"/etc/postgresql/{version}/{name}/start.conf"
+    return {**own, f"postgresql@{version}-{name}": f"write `manual` into {file}, then `systemctl daemon-reload`"}
+
+
+def _agents(found: Found) -> Iterator[Finding]:
+    """Check the fence agents: the programs can be executed, the nodes exist, and other users cannot read the passwords."""
+    settings, known = found.settings, set[int | str]()
+    for node in found.facts.nodes if found.facts is not None else ():
+        known |= {node.nodeid, node.name}
+    for agent in settings.agents:
+        if os.path.isfile(agent.program) and os.access(agent.program, os.X_OK):
+            yield Finding(OK, "fence agent", f"{agent.program} for {', '.join(map(str, agent.nodes))}")
+        else:
+            yield Finding(ERROR, "fence agent", "no program exists at this path, or it is not executable", agent.program)
+        if strange := [str(node) for node in agent.nodes if found.facts is not None and node not in known]:
+            yield Finding(WARNING, "fence agent", f"no such node in the nodelist: {', '.join(strange)}", settings.path)
+    if any(agent.options for agent in settings.agents) and os.stat(settings.path).st_mode & 0o077:
+        yield Finding(WARNING, "fence agent", "other users can read the agents' options: chmod 0600", settings.path)
+
+
+def _safety(found: Found) -> Iterator[Finding]:
+    """Check whether users other than root could gain control of this node."""
+    for level, topic, text, path in permissions.look(found.settings, found.document):
+        yield Finding(level, topic, text, path)
+
+
+def _locks(found: Found) -> Iterator[Finding]:
+    """Check that only root can remove lock files. Root must own the lock directory. If other users can write to the
+    directory, it must have the sticky bit."""
+    path = found.settings.locks.directory
+    try:
+        look = os.stat(path)
+    except OSError as error:
+        yield Finding(ERROR, "locks", error.strerror or str(error), path)
+        return
+    if not stat.S_ISDIR(look.st_mode):
+        yield Finding(ERROR, "locks", "not a directory", path)
+    elif look.st_uid != 0:
+        yield Finding(ERROR, "locks", "the directory's owner is not root and could remove the lock files", path)
+    elif look.st_mode & 0o022 and not look.st_mode & stat.S_ISVTX:
+        yield Finding(ERROR, "locks", "the directory is writable by other users and not sticky: chmod +t, or 0755", path)
+    else:
+        yield Finding(OK, "locks", f"{path} is safe")
+
+
+def _key(found: Found) -> Iterator[Finding]:
+    paths = (Path(found.settings.cluster.key_file), AUTHKEY)
+    try:
+        load_keys(paths)
+    except ConfigError as error:
+        yield Finding(ERROR, "key", error.why, error.path)
+    else:
+        yield Finding(OK, "key", f"{next(path for path in paths if path.exists())}")
+
+
+def _drop_in(found: Found) -> Iterator[Finding]:
+    """Check that corosync.service fetches the newest corosync.conf before it starts."""
+    for directory in UNIT_DIRECTORIES:
+        for path in sorted(Path(directory, "corosync.service.d").glob("*.conf")):
+            if path.is_file() and "config pull" in path.read_text(errors="replace"):
+                yield Finding(OK, "drop-in", str(path))
+                return
+    text = "corosync.service does not run `corolistener config pull` before it starts: install the drop-in of conf/"
+    yield Finding(WARNING, "drop-in", f"{text}, or a node that missed a change will be unable to rejoin")
+
+
+def _clock(found: Found) -> Iterator[Finding]:
+    """Report files whose timestamp is in the future. Either this node's clock is wrong now, or it was wrong when the files
+    were written."""
+    settings, now = found.settings, time.time()
+    paths = (settings.path, settings.cluster.corosync_conf, settings.cluster.key_file, settings.vmmgr.conf)
+    ahead = {path: os.stat(path).st_mtime - now for path in paths if os.path.exists(path)}
+    late = {path: seconds for path, seconds in ahead.items() if seconds > FUTURE_S}
+    for path, seconds in late.items():
+        yield Finding(WARNING, "clock", f"written {seconds:.0f} s in the future: one of the clocks is wrong", path)
+    if not late:
+        yield Finding(OK, "clock", f"none of {len(ahead)} files has a timestamp in the future")
+
+
+def _writable(found: Found) -> Iterator[Finding]:
+    """Check that this node can create files in the directories that a master writes to. This check runs only as root."""
+    if os.geteuid() == 0:
+        for why in problems_here(Needs(directories(found.settings.locks.directory, found.settings.paths.state))):
+            yield Finding(ERROR, "places", f"this node cannot be master: {why}")
+
+
+def _daemon(found: Found) -> Iterator[Finding]:
+    try:
+        with connect_to_read(found.settings.paths.run) as daemon:
+            status = daemon.status()
+    except ClientError as error:
+        yield Finding(WARNING, "daemon", str(error))
+        yield from _astray(found, None)
+        return
+    yield from _astray(found, status)
+    if status.get("hook") == "silent":
+        text = "libvirt does not call the hook, so users can start VMs on the wrong node: `corolistener hooks status`"
+        yield Finding(WARNING, "daemon", f"{text}; restart libvirtd if the hook is installed")
+    if status.get("panic"):
+        yield Finding(ERROR, "daemon", render.panic(status["panic"]))
+    if status["mode"] == "broken":
+        yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
+    else:
+        yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
+    if status.get("unusable"):
+        yield Finding(WARNING, "daemon", "it still runs with the last good settings: systemctl reload corolistener")
+    for node in status["nodes"]:
+        if "cannot-serve" in node["why"]:
+            why = render.obstacle(node, "cannot-serve")
+            yield Finding(ERROR, "daemon", f"node {node['id']} cannot become master: {why}")
+    yield from _compared(status)
+    yield from _edited(found, status)
+
+
+def _compared(status: dict[str, Any]) -> Iterator[Finding]:
+    """Report differences in settings and versions between this node's daemon and the daemons of the other nodes."""
+    differences = status.get("differences", ())
+    for each in differences:
+        if each["setting"] == "version":
+            text = f"node {each['node']} runs corolistener {each['there']}, this node {each['here']}"
+            yield Finding(WARNING, "versions", f"{text}: complete the upgrade")
+        else:
+            text = f"{each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here"
+            yield Finding(WARNING, "settings", f"{text}: make it equal on all nodes, and reload the daemons")
+    members = [node for node in status["nodes"] if node["member"]]
+    if not differences and len(members) > 1:
+        text = f"all {len(members)} daemons run version {status['version']}, and their cluster-wide settings match"
+        yield Finding(OK, "versions", text)
+
+
+def _edited(found: Found, status: dict[str, Any]) -> Iterator[Finding]:
+    """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
+    path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
+    if hashlib.sha256(Versions(path).read()).hexdigest() != known:
+        text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
+        mend = f"`{commands.push(path)}` applies it to all nodes"
+        yield Finding(WARNING, "corosync.conf", f"{text}, {mend}", path)
+
+
+WITH_RING = (
+    Check("quorum", check_ring.quorum),
+    Check("node", _node, "the resolver"),
+    Check("versions", check_ring.versions),
+    Check("versions", check_ring.others, "the other nodes"),
+    Check("ports", ports.look, "the other nodes"),
+    Check("lease", check_ring.times),
+)
+"""The checks that need data from the running corosync."""
+HERE = (
+    Check("corosync version", check_ring.program, "the program"),
+    Check("names", check_ring.names, "the resolver"),
+    Check("corosync.conf", _startable, "the resolver"),
+    Check("cloud IP", _address),
+    Check("service", _service),
+    Check("database", _database, "systemd"),
+    Check("fence agent", _agents),
+    Check("fence agent", fencing.levels),
+    Check("fence agent", fencing.coverage, "the daemon"),
+    Check("safety", _safety),
+    Check("locks", _locks),
+    Check("places", _writable, grave=True),
+    Check("room", host.replaceable),
+    Check("key", _key),
+    Check("drop-in", _drop_in),
+    Check("systemd", host.units, "systemd"),
+    Check("machine", host.machine),
+    Check("clock", _clock),
+    Check("daemon", _daemon, "the daemon", grave=True),
+)

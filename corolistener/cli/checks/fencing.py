@@ -1,0 +1,116 @@
+"""Checks that a lost node can be proven to be off: the fence agents of all nodes, and this node's watchdog."""
+
+import os
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.client import ClientError, connect_to_read
+from corolistener.effects.fencing import agent_facts
+from corolistener.effects.fencing import agents as fence
+from corolistener.effects.fencing.watchdog_device import objection
+from corolistener.host.local_node import node_here
+from corolistener.host.weak_watchdog import identity, weakness
+from corolistener.settings.schema import Settings
+
+TOPIC = "fence agent"
+DAEMON_S = 0.8
+Row = dict[str, Any]
+
+
+def listed(settings: Settings) -> list[Row]:
+    """Return the nodes in the daemon's status; [] if the daemon does not answer."""
+    try:
+        with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
+            return list(daemon.status()["nodes"])
+    except ClientError:
+        return []
+
+
+def _fencers(rows: Sequence[Row], node: int) -> tuple[list[int], list[int]]:
+    """Return the other nodes that report an agent for `node`, and those that report none. The rest have not reported."""
+    told = {row["id"]: row["fences"] for row in rows if row["id"] != node and row.get("fences") is not None}
+    return [other for other in told if node in told[other]], [other for other in told if node not in told[other]]
+
+
+def levels(found: Found) -> Iterator[Finding]:
+    """Check that the success of each agent or group in this node's settings would prove something."""
+    settings, nodes = found.settings, found.facts.nodes if found.facts is not None else ()
+    flaws = (fence.flaw(level) for node in nodes for level in fence.levels(settings.agents, node.nodeid, node.name))
+    for why in dict.fromkeys(filter(None, flaws)):
+        yield Finding(ERROR, TOPIC, f"not used: {why}", settings.path)
+    for agent in settings.agents:
+        if agent_facts.trusts_missing(agent.options):
+            text = f"{agent.program}: with missing_as_off, a wrong plug name counts as proof that a node is off"
+            yield Finding(WARNING, TOPIC, f"{text}: remove the option", settings.path)
+
+
+def coverage(found: Found) -> Iterator[Finding]:
+    """Check that every node can be fenced by every other node, because each of them may be master."""
+    if found.facts is None or len(found.facts.nodes) < 2:
+        return
+    rows, agents, me = listed(found.settings), found.settings.agents, node_here(found.facts.nodes)
+    if agents or any(row.get("fences") for row in rows):
+        for node in found.facts.nodes:
+            own = node.nodeid == me and bool(fence.levels(agents, node.nodeid, node.name))
+            yield from _covered(rows, node.nodeid, node.name or f"node {node.nodeid}", node.nodeid == me, own)
+
+
+def _covered(rows: Sequence[Row], node: int, name: str, here: bool, own: bool) -> Iterator[Finding]:
+    """`here`: True if `node` is this node. `own`: True if it also has an agent for itself, which it never uses."""
+    able, unable = _fencers(rows, node)
+    mend = _mend(unable)
+    if able and unable:
+        yield Finding(WARNING, TOPIC, f"not every master can fence {name}: {mend}")
+    elif unable:
+        watched = any(row["id"] == node and row.get("watchdog_ms") for row in rows)
+        level = WARNING if (watched and not own) or len(unable) < len(rows) - 1 else ERROR
+        yield Finding(level, TOPIC, f"no other member can fence {name}: {mend}")
+    elif here and not able:
+        text = f"it is unknown whether another node can fence {name}: run `corolistener fence --test {node}` on the others"
+        yield Finding(WARNING, TOPIC, text)
+
+
+def _mend(unable: Sequence[int]) -> str:
+    return f"add its [[fencing.agent]] on node {', '.join(map(str, unable))}, then `systemctl reload corolistener` there"
+
+
+def tested(rows: Sequence[Row], node: int, here: bool, off: bool) -> Iterator[Finding]:
+    """Judge the answers of `fence --test`. `here`: True if `node` is this node. `off`: True if an agent reported "off"."""
+    able, unable = _fencers(rows, node)
+    if off and (here or any(row["id"] == node and row["status"] == "joined" for row in rows)):
+        yield Finding(ERROR, TOPIC, f"node {node} runs, but an agent reports it as off: correct the plug or address")
+    if here and not able:
+        mend = _mend(unable) if unable else "run this test on the other nodes"
+        yield Finding(ERROR, TOPIC, f"node {node} never fences itself, and no other member reports an agent for it: {mend}")
+    elif unable:
+        yield Finding(WARNING, TOPIC, f"not every master can fence node {node}: {_mend(unable)}")
+
+
+def watchdog(found: Found) -> Iterator[Finding]:
+    """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
+    fencing = found.settings.fencing
+    device, required = fencing.watchdog_device, fencing.watchdog == "required"
+    if fencing.watchdog == "off":
+        return
+    unproven = "if this node is lost, a fence agent or an operator must confirm that it is off"
+    if not os.path.exists(device):
+        text = "a watchdog is required but missing, so this node gets no VMs" if required else f"no watchdog: {unproven}"
+        yield Finding(ERROR if required else WARNING, "vms", text, device)
+    elif why := objection(device) or _unused(found):
+        text = f"the watchdog is not used: {why}; {'this node gets no VMs' if required else unproven}"
+        yield Finding(ERROR if required else WARNING, "vms", text, device)
+    else:
+        yield Finding(OK, "vms", "the watchdog device exists", device)
+        if weak := weakness(identity(device)):
+            level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
+            if fencing.weak_watchdogs:
+                level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
+            yield Finding(level, "vms", f"{weak}, {so}", device)
+
+
+def _unused(found: Found) -> str:
+    """Ask the daemon, because some faults show only when the device is opened, and opening arms it."""
+    me = node_here(found.facts.nodes) if found.facts is not None else None
+    refused = any(row["id"] == me and row.get("watchdog_ms") == 0 for row in listed(found.settings))
+    return "the daemon has not armed it, see `watchdog` in its log" if refused else ""

@@ -1,0 +1,144 @@
+"""Checks of the local machine: free disk space, write access, systemd units, and virtualization."""
+
+import array
+import contextlib
+import errno
+import fcntl
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from shlex import quote
+
+import corolistener
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.host.weak_watchdog import virtual
+from corolistener.settings.schema import shipped
+
+PATIENCE_S = 0.8
+NEEDED, LITTLE = 1 << 20, 64 << 20
+"""Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
+`check` warns that the disk is nearly full."""
+UNIT, COROSYNC = "corolistener.service", "corosync.service"
+SYSTEMD = Path("/run/systemd/system")
+"""This directory exists only on a machine that was booted with systemd."""
+GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
+"""The constants FS_IOC_GETFLAGS, FS_IMMUTABLE_FL and FS_APPEND_FL from linux/fs.h."""
+
+
+def places(found: Found) -> dict[str, str]:
+    """Return the directories that the daemon writes to, keyed by their purpose."""
+    settings = found.settings
+    return {
+        "corosync.conf": os.path.dirname(os.path.realpath(settings.cluster.corosync_conf)),
+        "state": settings.paths.state,
+        "log": os.path.dirname(settings.log),
+        "lock files": settings.locks.directory,
+    }
+
+
+def room(what: str, path: str, found: Found) -> Iterator[Finding]:
+    """Check that a directory has enough free space. When run as root, also try to write a file there."""
+    if not os.path.isdir(path):  # a missing directory is created by the daemon, or reported by another check
+        return
+    look = os.statvfs(path)
+    free = look.f_bavail * look.f_frsize
+    why = _unwritable(path) if os.geteuid() == 0 else ""
+    if why:
+        yield Finding(ERROR, "room", f"{what} cannot be written: {why}", path)
+    elif free < LITTLE:
+        yield Finding(WARNING, "room", f"only {free / (1 << 20):.0f} MiB are free for {what}", path)
+    else:
+        yield Finding(OK, "room", f"{what} can be written", path)
+
+
+def _unwritable(path: str) -> str:
+    """Try to write a test file of NEEDED bytes. Return the reason if that fails, else ""."""
+    try:
+        with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-check-") as file:
+            os.posix_fallocate(file.fileno(), 0, NEEDED)
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            return f"{error.strerror}: not even {NEEDED >> 20} MiB are free"
+        return error.strerror or str(error)
+    return ""
+
+
+def replaceable(found: Found) -> Iterator[Finding]:
+    """Check that corosync.conf can be replaced by a new file, because every configuration change replaces the file."""
+    path = os.path.realpath(found.settings.cluster.corosync_conf)
+    with contextlib.suppress(OSError):
+        if any(line.split()[4] == path for line in Path("/proc/thread-self/mountinfo").read_text().splitlines()):
+            yield Finding(ERROR, "room", "this file is a mount point and cannot be replaced: mount its directory", path)
+    flags = array.array("L", [0])
+    with contextlib.suppress(OSError), open(path, "rb") as file:  # not every file system has these flags
+        fcntl.ioctl(file, GET_FLAGS, flags)
+    if flags[0] & (IMMUTABLE | APPEND):
+        yield Finding(ERROR, "room", f"this file is protected against changes: chattr -ia {quote(path)}", path)
+
+
+def machine(found: Found) -> Iterator[Finding]:
+    """Yield a note if this node is a virtual machine. Nodes that run VMs are skipped, because the watchdog check covers
+    them."""
+    if found.settings.vms.uri is None and virtual():
+        text = "this node is a virtual machine: never suspend or live-migrate it, because that pauses its clock"
+        yield Finding(NOTE, "machine", text)
+
+
+def units(found: Found) -> Iterator[Finding]:
+    """Check that the systemd units are enabled, and that their loaded dependencies match the shipped unit file."""
+    program = shutil.which("systemctl")
+    if program is None or not SYSTEMD.is_dir():
+        return
+    words = [program, "show", "--property=Id,LoadState,UnitFileState,NeedDaemonReload,After,Before,Wants", UNIT, COROSYNC]
+    said = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False).stdout
+    wanted = Path(shipped("conf/corolistener.service"))
+    yield from judged(said, wanted.read_text() if wanted.is_file() else "")
+
+
+def enabled(unit: str) -> bool:
+    """Return whether systemd starts this unit at boot. The state `enabled-runtime` (set by systemd generators) counts too."""
+    try:
+        done = subprocess.run(
+            ["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=PATIENCE_S, check=False
+        )
+    except FileNotFoundError:
+        return False
+    return done.stdout.startswith("enabled")
+
+
+def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
+    """Check the systemd units and yield the findings.
+
+    `said` is the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file.
+    """
+    loaded = [dict(line.split("=", 1) for line in unit.splitlines() if "=" in line) for unit in said.strip().split("\n\n")]
+    ours = next((unit for unit in loaded if unit.get("Id") == UNIT and unit.get("LoadState") == "loaded"), {})
+    problems = [*_state_problems(loaded), *(_missing_relations(ours, shipped_unit) if ours else ())]
+    yield from (Finding(WARNING, "systemd", text) for text in problems)
+    if not problems:
+        yield Finding(OK, "systemd", f"{UNIT} and {COROSYNC} start at boot, and in the right order")
+
+
+def _state_problems(loaded: list[dict[str, str]]) -> Iterator[str]:
+    """Yield a warning for each unit that is not installed, not enabled, or changed on disk."""
+    for unit in loaded:
+        name = unit.get("Id", "")
+        if unit.get("LoadState") not in ("loaded", None):
+            yield f"{name} is {unit['LoadState']}: install the unit"
+        # corosync.service need not be enabled, because our unit starts it.
+        elif name == UNIT and unit.get("UnitFileState") == "disabled":
+            yield f"{name} does not start at boot: systemctl enable {name}"
+        elif unit.get("NeedDaemonReload") == "yes":
+            yield f"{name} was changed on disk: systemctl daemon-reload"
+
+
+def _missing_relations(ours: dict[str, str], shipped_unit: str) -> Iterator[str]:
+    """Compare the loaded unit with the shipped unit file, and yield a warning for missing After=, Before= or Wants= entries."""
+    for relation in ("After", "Before", "Wants"):
+        lines = [line.partition("=")[2] for line in shipped_unit.splitlines() if line.startswith(f"{relation}=")]
+        if missing := sorted(set(" ".join(lines).split()) - set(ours.get(relation, "").split())):
+            text = f"{UNIT} lacks {relation}={' '.join(missing)}: at a shutdown, VMs may be killed before they are moved"
+            yield f"{text}; install the unit of version {corolistener.__version__}"

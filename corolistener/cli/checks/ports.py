@@ -1,0 +1,157 @@
+"""The table of the ports that must be open between the nodes. `check`, `init` and `join` verify these ports."""
+
+import contextlib
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
+from corolistener.cli.common import tls
+from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
+from corolistener.coroconf.tree import Document
+from corolistener.effects.keys import certificates
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.host.local_node import node_here
+from corolistener.host.reach import Reached, reach, silent_links, taken
+from corolistener.host.resolver import address_of
+from corolistener.host.threads import started
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+
+RING = 5405
+"""corosync's port for link 0, unless `mcastport` is set. Each further link uses the next port."""
+LIBVIRT = {"tls": 16514, "tcp": 16509, "ssh": 22, "libssh": 22, "libssh2": 22}
+"""libvirt's ports, by the transport in `[vms] migrate_uri`."""
+MEMORY = (49152, 49215)
+"""libvirt's defaults for migration_port_min and migration_port_max in qemu.conf."""
+PATIENCE_S = 0.6
+MEND = "open it in the firewalls of both machines"
+
+
+class Port(NamedTuple):
+    """A range of ports that must be open between the nodes.
+
+    - `first`, `last`: the inclusive bounds of the range. They are equal for a single port.
+    - `idle`: the warning to show if no program listens on the port, or "" if that is normal for this port.
+    """
+
+    protocol: str
+    first: int
+    last: int
+    purpose: str
+    idle: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.protocol} {self.first}" + (f"-{self.last}" if self.last > self.first else "")
+
+    def at(self, address: str, node: int) -> str:
+        """Return a description of this port on the given node, for use in messages."""
+        return f"{self.protocol} port {self.first} of {address} (node {node})"
+
+
+def ring(document: Document) -> list[Port]:
+    """Return the corosync port for each link. Raises ConfigError."""
+    links = max((len(node.addresses) for node in read_facts(document).nodes), default=1)
+    given = {each.get("linknumber") or "0": each.get("mcastport") or "" for each in document.sections("totem.interface")}
+    ports = [int(port) if (port := given.get(str(link), "")).isdecimal() else RING + link for link in range(links)]
+    return [Port("UDP", port, port, "corosync's ring") for port in ports]
+
+
+def pull(settings: Settings) -> Port:
+    """Return the port on which the daemon serves corosync.conf to other nodes."""
+    port = settings.cluster.pull_port
+    return Port("TCP", port, port, "corosync.conf, `join` and `leave`", "corolistener does not run there")
+
+
+def migration(settings: Settings) -> list[Port]:
+    """Return the ports for live migration, or [] if no hypervisor is configured."""
+    if settings.vms.uri is None:
+        return []
+    parts = urlsplit(settings.vms.migrate_uri)
+    port = parts.port or LIBVIRT.get(parts.scheme.partition("+")[2], LIBVIRT["tls"])
+    idle = f"libvirt does not listen there for {parts.scheme}, so no VM can be migrated to this node"
+    return [
+        Port("TCP", port, port, "libvirt, for live migration", idle),
+        Port("TCP", *MEMORY, "memory of VMs, for live migration"),
+    ]
+
+
+def table(settings: Settings, document: Document) -> list[Port]:
+    """Return all ports that must be open between the nodes. Raises ConfigError."""
+    return [*ring(document), pull(settings), *migration(settings)]
+
+
+def refuse_taken(settings: Settings, document: Document) -> None:
+    """Raise RequestRefused if another program is using a port that corosync or corolistener needs on this machine."""
+    facts = read_facts(document)
+    me = next((node for node in facts.nodes if node.nodeid == node_here(facts.nodes)), None)
+    for port, text in zip(ring(document), me.addresses if me is not None else (), strict=False):
+        for each, kind in ((port, socket.SOCK_DGRAM), (pull(settings), socket.SOCK_STREAM)):
+            address = address_of(text)
+            if address is not None and (why := taken(address, each.first, kind)):
+                text = f"{each.protocol} port {each.first} of {address}, for {each.purpose}: {why}"
+                raise RequestRefused(
+                    "port-in-use", f"{text}; `ss -lnp` shows which program uses it: stop or reconfigure that program"
+                )
+
+
+def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
+    """Return the ring's UDP ports that do not answer, by node and link. Empty if the local corosync is not running."""
+    ports, found = ring(document), dict[tuple[NodeId, int], str]()
+    with contextlib.suppress(EffectError):
+        for number, link in silent_links():
+            if (node := facts.node(number)) is not None and link < len(node.addresses):
+                found[number, link] = ports[link].at(node.addresses[link], number)
+    return found
+
+
+def look(found: Found) -> Iterator[Finding]:
+    """Check that the ports of the other nodes are reachable, and that a TLS handshake with libvirt on each node succeeds."""
+    if found.facts is None or found.document is None:
+        return
+    here = node_here(found.facts.nodes)
+    others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
+    ports = table(found.settings, found.document)
+    tcp = [port for port in ports if port.protocol == "TCP"]
+    wrong = _probe(found.settings, found.document, found.facts, others, tcp)
+    yield from (Finding(WARNING, "ports", text) for text in wrong)
+    if others and not wrong:  # corosync's own ports can be checked only with the knet transport
+        asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
+        yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
+
+
+def _probe(settings: Settings, document: Document, facts: Facts, others: Sequence[NodeFacts], tcp: Sequence[Port]) -> list[str]:
+    """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
+    with_tls = others if certificates.LIBVIRT in tls.needed(settings) else []
+    handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
+    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)
+    silent = silent_ring(document, facts)
+    wrong = list[str]()
+    for node in others:
+        links = [text for (number, _), text in silent.items() if number == node.nodeid]
+        wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
+    return wrong + [text for each in handshakes if (text := each.result())]
+
+
+def _handshake(node: NodeFacts, port: Port) -> str:
+    """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
+    why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
+    mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
+    return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
+
+
+def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
+    """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
+    if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
+        yield f"{node.addresses[0]} (node {node.nodeid}) does not answer on any port: it is off, or a firewall blocks it"
+        return
+    for link in links:
+        yield f"{link} does not answer: {MEND}, unless corosync is stopped there"
+    for port, reached in answers.items():
+        place = port.at(node.addresses[0], node.nodeid)
+        if reached is Reached.SILENT:
+            yield f"{place} does not answer, but is needed for {port.purpose}: {MEND}"
+        elif reached is Reached.CLOSED and port.idle:
+            yield f"{place} is closed: {port.idle}"

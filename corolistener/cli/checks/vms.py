@@ -1,0 +1,147 @@
+"""Checks for nodes that run VMs: libvirt and its hook, shared storage, the watchdog and fence agents."""
+
+import importlib.util
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from corolistener.cli.checks import fencing, host, ownership
+from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
+from corolistener.cli.common import render, vm_text
+from corolistener.client import ClientError, connect_to_read
+from corolistener.host.local_node import node_here
+from corolistener.host.other_managers import rivals
+
+HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
+CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
+PATIENCE_S = 0.9
+HYPERVISORS = ("libvirtd", "virtqemud")
+PROC = Path("/proc")
+
+
+def checks(found: Found) -> list[Check]:
+    """Return the VM checks; [] if this node has no hypervisor.
+
+    Each shared storage directory gets a separate check, because access to any of the directories can hang.
+    """
+    if found.settings.vms.uri is None:
+        return []
+    declared = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
+    return [
+        Check("vms", _libvirt, found.settings.vms.uri, grave=True),
+        *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
+        Check("vms", _hook, "the directory of libvirt's hooks"),
+        Check("vms", ownership.check, ownership.QEMU_CONF),
+        Check("vms", _guests, "systemd"),
+        Check("vms", _rivals),
+        Check("vms", fencing.watchdog, "the watchdog's driver"),
+        Check("vms", _agents, "the resolver"),
+        Check("vms", needs, "the daemon"),
+    ]
+
+
+def _libvirt(found: Found) -> Iterator[Finding]:
+    """Connect to libvirt in a separate process, because a libvirtd that hangs must not block the check."""
+    if importlib.util.find_spec("libvirt") is None:
+        yield Finding(ERROR, "vms", "libvirt's Python library is missing: install corolistener with [vms]")
+        return
+    uri = str(found.settings.vms.uri)
+    words = [sys.executable, "-c", CONNECT, uri]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    if done.returncode:
+        why = (done.stderr.strip().splitlines() or ["no connection"])[-1].removeprefix("libvirt.libvirtError: ")
+        yield Finding(ERROR, "vms", f"{uri}: {why}")
+    else:
+        yield Finding(OK, "vms", f"{uri} answers")
+
+
+def _storage(path: str, found: Found) -> Iterator[Finding]:
+    if os.path.isdir(path):
+        yield Finding(OK, "vms", "the shared storage directory exists", path)
+    else:
+        yield Finding(WARNING, "vms", "no such directory: VMs that are stored in it cannot start on this node", path)
+
+
+def needs(found: Found) -> Iterator[Finding]:
+    """Warn if this node lacks something that a VM requires, or if a VM could not start on any other node.
+
+    Queries the daemon.
+    """
+    try:
+        with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
+            me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
+    except ClientError:  # another check reports an unreachable daemon
+        return
+    own = {node["id"]: node for node in told["nodes"]}.get(me, {})
+    for name in own.get("blocked", ()):  # an older daemon does not send this key
+        yield Finding(
+            WARNING, "vms", f"{name} cannot start here, because a different VM has its name: rename or undefine that VM"
+        )
+    for need in own.get("lacks") or ():
+        verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
+        yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
+    for why in ("bound", "unkept"):
+        if vms := told["owed"].get(why, 0):
+            text = f"{vm_text.count(vms)}: {render.word(render.OWED, why)}; see `corolistener vm list`"
+            yield Finding(WARNING, "vms", text)
+
+
+def _hook(found: Found) -> Iterator[Finding]:
+    """Check that our libvirt hook is installed, and that libvirt was started after the installation.
+
+    libvirt looks for hooks only at startup.
+    """
+    if not os.access(HOOK, os.X_OK):
+        text = "libvirt's hook is not installed, so users can start VMs on the wrong node: `corolistener hooks install`"
+        yield Finding(WARNING, "vms", text, HOOK)
+        return
+    written = os.stat(HOOK).st_ctime
+    if older := [name for name, since in _hypervisors().items() if since < written]:
+        text = f"{' and '.join(older)} started before this hook was written, and may not call it"
+        yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", HOOK)
+
+
+def _hypervisors() -> dict[str, float]:
+    """Return the running libvirt daemons with their start times, in seconds since 1970."""
+    found = {}
+    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
+    for process in PROC.glob("[0-9]*"):
+        try:
+            name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(")")
+        except OSError:  # the process has ended
+            continue
+        if name in HYPERVISORS:
+            found[name] = boot + int(rest.split()[19]) / os.sysconf("SC_CLK_TCK")
+    return found
+
+
+def _guests(found: Found) -> Iterator[Finding]:
+    """Warn if libvirt-guests is enabled.
+
+    That service shuts down the VMs when the node shuts down. The cluster would then assume that users had stopped the VMs, and
+    would not restart them.
+    """
+    if host.enabled("libvirt-guests"):
+        text = "libvirt-guests would shut VMs down with the host: `systemctl disable libvirt-guests`"
+        yield Finding(WARNING, "vms", text)
+
+
+def _rivals(found: Found) -> Iterator[Finding]:
+    """Check that no other program starts VMs here."""
+    for rival in rivals():
+        yield Finding(ERROR, "vms", str(rival))
+
+
+def _agents(found: Found) -> Iterator[Finding]:
+    """Check that each other node has a fence agent."""
+    nodes = found.facts.nodes if found.facts is not None else ()
+    me = node_here(nodes)
+    served = {node for agent in found.settings.agents for node in agent.nodes}
+    without = [node.name or str(node.nodeid) for node in nodes if node.nodeid != me and not {node.nodeid, node.name} & served]
+    if without:
+        text = f"no fence agent for {', '.join(without)}: failover must wait for a watchdog or an operator's confirmation"
+        yield Finding(WARNING, "vms", text)

@@ -1,0 +1,1 @@
+"""The commands that replace cman_tool (docs/cman.md)."""

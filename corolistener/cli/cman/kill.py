@@ -1,0 +1,26 @@
+"""Terminate corosync on other nodes immediately. The cluster treats them as lost, and fences them if they may run VMs."""
+
+import argparse
+
+from corolistener.cli.common import session, vm_text
+from corolistener.cli.common.parser import Parser
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments NODE..., --reason, --force."""
+    parser.add_argument("nodes", metavar="NODE", nargs="+", help="id or name")
+    parser.add_argument("--reason", metavar="TEXT", help="reason to write to the corosync log on that node")
+    parser.add_argument("--force", action="store_true", help="proceed even if the remaining nodes would lose quorum")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Terminate corosync on the given nodes, one at a time, and return 0 once they have all left the ring.
+
+    Raises RequestRefused at the first node that cannot be removed from the ring, and ClientError if the daemon cannot be
+    reached.
+    """
+    names = session.node_names(args.config)
+    for node in session.node_ids(args.config, args.nodes):
+        session.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})
+        print(f"{vm_text.called(names, node)} is removed from the ring", flush=True)
+    return 0

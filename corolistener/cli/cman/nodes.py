@@ -1,0 +1,73 @@
+"""List the nodes in cman_tool's format. The column Sts shows M (member), J (joining), d (disallowed) or X (not a member). The
+column Inc shows the number of the ring in which the node joined."""
+
+import argparse
+import json
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import Parser
+from corolistener.wire.control.arguments import one_line
+
+HEAD = "Node  Sts   Inc   Joined               Name"
+LETTERS = {"member": "M", "leaving": "M", "joining": "J", "disallowed": "d", "dead": "X"}
+COLOURS = {"M": render.GREEN, "J": render.YELLOW, "d": render.YELLOW, "X": render.RED}
+FIELDS: dict[str, Callable[[dict[str, Any]], object]] = {
+    "id": lambda node: node["id"],
+    "name": lambda node: one_line(node["name"] or next(iter(node["addresses"]), "-")),
+    "type": lambda node: LETTERS.get(node["state"], "X"),
+    "addr": lambda node: one_line(",".join(node["addresses"])) or "-",
+    "votes": lambda node: node["votes"],
+    "exp": lambda node: node["expected"] or "-",
+    "state": lambda node: node["state"],
+}
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments -a, -F, --json."""
+    form = parser.add_mutually_exclusive_group()
+    parser.add_argument("-a", "--addresses", action="store_true", help="also show the addresses of each node")
+    form.add_argument(
+        "-F", "--fields", type=_fields, metavar="FIELD,...", help=f"print only these fields, for scripts: {','.join(FIELDS)}"
+    )
+    form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def _fields(text: str) -> list[str]:
+    fields = text.split(",")
+    for name in fields:
+        if name not in FIELDS:
+            raise argparse.ArgumentTypeError(f"unknown field {name!r}; one of {', '.join(FIELDS)}")
+    return fields
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the nodes and return 0. Raises ClientError if the daemon cannot be reached."""
+    with session.reader(args.config) as daemon:
+        session.tell_panic(daemon.status())
+        nodes = daemon.request("nodes", {})["nodes"]
+    if args.json:
+        print(json.dumps(nodes, indent=2))
+    elif args.fields:
+        for node in nodes:
+            print(*(FIELDS[name](node) for name in args.fields))
+    else:
+        print("\n".join(lines(nodes, args.addresses)))
+    return 0
+
+
+def lines(nodes: Sequence[dict[str, Any]], addresses: bool) -> Iterator[str]:
+    """Yield the lines of the node table in the format of `cman_tool nodes`. Times are in the local time zone."""
+    if count := sum(node["state"] == "disallowed" for node in nodes):
+        yield f"NOTE: There {'is 1 disallowed node' if count == 1 else f'are {count} disallowed nodes'}."
+        yield "NOTE: All members show the same list. `corolistener status` says what happens next."
+    yield HEAD
+    for node in nodes:
+        letter = str(FIELDS["type"](node))
+        joined = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(node["joined"])) if node["joined"] else ""
+        state = render.coloured(letter, COLOURS[letter])
+        yield f"{node['id']:4}   {state}  {node['incarnation']:5}   {joined:19}  {FIELDS['name'](node)}"
+        if addresses and node["addresses"]:
+            yield f"       Addresses: {one_line(' '.join(node['addresses']))}"

@@ -1,0 +1,28 @@
+"""List the programs that are connected to this node's daemon. Shows their ports, and whether they can veto a shutdown."""
+
+import argparse
+import json
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import Parser
+
+
+def arguments(parser: Parser) -> None:
+    """Add the argument --json."""
+    parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the programs and return 0. Raises ClientError if the daemon cannot be reached."""
+    with session.reader(args.config) as daemon:
+        session.tell_panic(daemon.status())
+        services = daemon.request("services", {})["services"]
+    if args.json:
+        print(json.dumps(services, indent=2))
+        return 0
+    rows = [("name", "pid", "ports", "voter")]
+    for each in services:
+        ports = ",".join(map(str, each["ports"]))
+        rows.append((each["name"] or "-", str(each["pid"]), ports or "-", "yes" if each["voter"] else "no"))
+    print("\n".join(render.table(rows)))
+    return 0

@@ -1,0 +1,37 @@
+"""Set the votes of a node in corosync.conf on all members. The expected votes are adjusted to match."""
+
+import argparse
+from typing import Any
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import Parser, complain
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments N, --node."""
+    parser.add_argument("votes", metavar="N", type=number, help="number of votes; with 0 the node does not count toward quorum")
+    parser.add_argument("--node", metavar="NODE", help="id or name (default: this node)")
+
+
+def number(text: str) -> int:
+    """Parse a number of votes."""
+    if not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise argparse.ArgumentTypeError(f"expected a number of votes, found {text!r}")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Set a node's votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
+    node = {} if args.node is None else {"node": session.node_id(args.config, args.node)}
+    return change(args.config, "votes", {"votes": args.votes, **node})
+
+
+def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
+    """Request a change of votes, print its steps and its result, and return 0."""
+    answer = session.request(config, verb, args, render.Progress())
+    print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
+    if told := render.probation(answer):
+        print(f"the last step: {told}", flush=True)
+    if warning := render.narrow(answer):
+        complain(warning)
+    return 0

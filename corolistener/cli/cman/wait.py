@@ -1,0 +1,43 @@
+"""Wait until this node is a cluster member. The daemon does not need to be running yet. Exits with status 2 on timeout."""
+
+import argparse
+
+from corolistener.cli.common import render, session, waiting
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.waiting import Seen
+from corolistener.client import ClientError
+
+EX_TIMEOUT = 2
+"""The exit status after a timeout. It is the same as cman_tool's, because existing start scripts expect that status."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments -q, --timeout."""
+    parser.add_argument("-q", "--quorate", action="store_true", help="also wait until the cluster has a quorum")
+    waiting.limit(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Wait until this node is a member (with -q: of a quorate cluster). Return 0, or EX_TIMEOUT after the timeout.
+
+    Raises ConfigError, and ClientError if the user has no permission to connect to the daemon.
+    """
+    status = waiting.until(args.timeout, lambda: _look(args), "`corolistener check` looks for the reason")
+    return EX_TIMEOUT if status == waiting.EX_NOT_YET else status
+
+
+def _look(args: argparse.Namespace) -> Seen:
+    try:
+        with session.reader(args.config) as daemon:
+            info = daemon.request("info", {})
+    except ClientError as error:
+        if isinstance(error.__context__, PermissionError):
+            raise
+        return Seen("the daemon does not answer")
+    if not info["generation"]:
+        return Seen("corosync does not run here")
+    if not info["member"]:
+        return Seen(f"node {info['node']}: {render.word(render.MEMBERSHIP, info['state'])}")
+    quorum = "has a quorum" if info["quorate"] else f"has no quorum: {info['votes']} of {info['expected']} votes"
+    done = info["quorate"] or not args.quorate
+    return Seen(f"node {info['node']} is a member of {info['cluster']}, which {quorum}", 0 if done else None)

@@ -1,0 +1,151 @@
+"""The argument parser of every subcommand, the one-line error messages, and Ctrl-C."""
+
+import argparse
+import contextlib
+import difflib
+import re
+import signal
+import sys
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, NoReturn
+
+from corolistener.cli.common.run_directory import PATH
+
+EX_USAGE, EX_CONFIG = 2, 78
+PROGRAM = "corolistener"
+CONFIG = "--config"
+"""The --config option may be repeated, because both a wrapper script and its user may pass it. Other options with a
+value may be given only once."""
+
+
+class Parser(argparse.ArgumentParser):
+    """An ArgumentParser that reports an error in one line, and suggests a similar valid word for a typo."""
+
+    def __init__(self, prog: str, **options: Any) -> None:
+        super().__init__(prog=prog, allow_abbrev=False, **options)
+        self.add_argument(
+            CONFIG, metavar="FILE", default=argparse.SUPPRESS, help=f"read the settings from FILE instead of {PATH}"
+        )
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Parse as ArgumentParser does, and save the arguments so that `error` can add a hint."""
+        self._words = list(args or ())
+        return super().parse_known_args(args, namespace)
+
+    def error(self, message: str) -> NoReturn:
+        """Print the message in one line on stderr and exit with EX_USAGE."""
+        complain(message + (self._dashed() if message.startswith("the following arguments are required") else ""))
+        sys.exit(EX_USAGE)
+
+    def _dashed(self) -> str:
+        """Return a hint for the user if a name that begins with a dash was mistaken for an option; else ""."""
+        known = self.options()
+        names = (word for word in self._words if re.match("-[^0-9]", word) and word.partition("=")[0] not in known)
+        name = next(names, "--")
+        return f"; if {name!r} is a name, write the options first, then --, then the name" if name != "--" else ""
+
+    def parse_all(self, words: Sequence[str]) -> argparse.Namespace:
+        """Like parse_args, but if an option is unknown, the error message suggests a similar option."""
+        found, unknown = self.parse_known_args(words)
+        args: argparse.Namespace = found
+        given = Counter(word.partition("=")[0] for word in words[: words.index("--") if "--" in words else None])
+        if twice := next((name for name in self.options(valued=True) if given[name] > 1 and name != CONFIG), None):
+            self.error(f"{twice} is given twice")
+        if unknown:
+            known = self.options()
+            late = "--" in words and unknown[0].partition("=")[0] in known
+            mend = "; options must be before --" if late else nearest(unknown[0], known)
+            self.error(f"unknown {_kind(unknown[0])} {unknown[0]!r}{mend}")
+        return args
+
+    def options(self, valued: bool = False) -> list[str]:
+        """Return all options of this parser and its subcommands. If `valued` is set, return only the
+        options that take a value."""
+        found = [option for option, action in self._option_string_actions.items() if not valued or action.nargs != 0]
+        for action in self._actions:
+            if isinstance(action, argparse._SubParsersAction):
+                found += [option for parser in action.choices.values() for option in parser.options(valued)]
+        return sorted(set(found))
+
+    def _check_value(self, action: argparse.Action, value: object) -> None:
+        if action.choices is not None and value not in action.choices:
+            known = [str(choice) for choice in action.choices]
+            what = "verb" if isinstance(action, argparse._SubParsersAction) else "/".join(action.option_strings) or action.dest
+            self.error(f"unknown {what} {value!r}" + (nearest(str(value), known) or f"; one of {', '.join(known)}"))
+
+
+def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
+    """Forbid combining the option `one` with any option in `others`. The options in `others` can still be used together."""
+    for other in others:
+        parser.add_mutually_exclusive_group()._group_actions += [one, other]
+
+
+def some_nodes(text: str) -> list[str]:
+    """Parse a list of nodes that are separated by commas."""
+    nodes = [each.strip() for each in text.split(",") if each.strip()]
+    if not nodes:
+        raise argparse.ArgumentTypeError(f"expected nodes, found {text!r}")
+    return nodes
+
+
+def redaction(parser: Parser) -> None:
+    """Add the options --redact, which is the default, and --no-redact."""
+    text = "hide passwords, tokens and VM definitions (the default); --no-redact includes them"
+    parser.add_argument("--redact", action=argparse.BooleanOptionalAction, default=True, help=text)
+
+
+def _kind(word: str) -> str:
+    return "option" if word.startswith("-") else "word"
+
+
+def nearest(word: str, known: Iterable[str]) -> str:
+    """Return "; did you mean ...?", or "" if no known word is similar."""
+    near = difflib.get_close_matches(word.partition("=")[0], list(known), 1, 0.6)
+    return f"; did you mean {near[0]!r}?" if near else ""
+
+
+_complaints = set[str]()
+"""The error messages already printed. Used to suppress duplicates, which occur when a verb loads the settings or queries the
+daemon several times."""
+
+
+def complain(message: object) -> None:
+    """Print one line on stderr, unless the same line was already printed."""
+    if str(message) not in _complaints:
+        _complaints.add(str(message))
+        print(f"{PROGRAM}: {message}", file=sys.stderr)
+
+
+@contextlib.contextmanager
+def interruptible() -> Iterator[None]:
+    """Make Ctrl-C raise KeyboardInterrupt, so that a command can clean up. A second Ctrl-C ends the program at once.
+
+    Outside this context manager, the first Ctrl-C ends the program (see __main__), because an exception during an import cannot
+    be handled.
+    """
+
+    def interrupt(*_: object) -> NoReturn:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        raise KeyboardInterrupt
+
+    if signal.getsignal(signal.SIGINT) != signal.SIG_DFL:  # SIGINT is ignored, or the calling program handles it
+        yield
+        return
+
+    def ignored(lost: Any) -> None:
+        """End the program if Ctrl-C has interrupted a destructor or callback.
+
+        Python would ignore the KeyboardInterrupt there.
+        """
+        if lost.exc_type is KeyboardInterrupt:
+            signal.raise_signal(signal.SIGINT)
+        sys.__unraisablehook__(lost)
+
+    signal.signal(signal.SIGINT, interrupt)
+    sys.unraisablehook = ignored
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        sys.unraisablehook = sys.__unraisablehook__

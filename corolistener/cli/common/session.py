@@ -1,0 +1,230 @@
+"""Gives the subcommands access to the settings and to the daemon. If the cluster is in panic mode, `request` prints a warning
+on stderr."""
+
+import os
+import re
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from corolistener.cli.common import render, vm_text
+from corolistener.cli.common.parser import complain, nearest
+from corolistener.client import Client, ClientError, connect_admin, connect_to_read
+from corolistener.core.protocol import commands
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.settings import last_good, schema
+from corolistener.settings.schema import Settings
+from corolistener.wire.control import older
+from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
+
+if TYPE_CHECKING:
+    from corolistener.coroconf.tree import Document
+
+CHANGE_SILENCE_S = 60.0
+"""Timeout in seconds for the daemon's answer to a change request. A slow disk on one node can delay the answer. This timeout
+is longer than the daemon's own timeout for the request."""
+NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECASE | re.ASCII)
+"""Matches a node id such as `n4` or `node 4`. Commands print this form for a node that has no name."""
+
+
+def load(config: str | None) -> Settings:
+    """Load the settings. If the settings file is unusable, print a warning and fall back to the last good settings.
+
+    Raises ConfigError if the fallback is not available either.
+    """
+    try:
+        return schema.load(config)
+    except ConfigError as error:
+        kept, _ = last_good.load(config)
+        complain(f"{error}; the last good settings are used")
+        return kept
+
+
+def reader(config: str | None) -> Client:
+    """Open a session for reading. Raises ConfigError, ClientError."""
+    return _session(config, connect_to_read)
+
+
+def admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
+    """Open a session on the admin socket. Raises ConfigError, ClientError."""
+    return _session(config, lambda directory: connect_admin(directory, silence_s))
+
+
+def request(
+    config: str | None, verb: str, args: dict[str, Any], on_progress: Callable[[dict[str, Any]], None] | None = None
+) -> dict[str, Any]:
+    """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused."""
+    with admin(config) as daemon:
+        tell_panic(status := daemon.status())
+        older.check(status, verb, args)
+        return daemon.request(verb, args, on_progress)
+
+
+def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any]:
+    """Request a change of corosync.conf, and print its progress, its result and warnings. Returns the answer.
+
+    Raises ConfigError, ClientError, RequestRefused.
+    """
+    from corolistener.coroconf import rekey, restart
+
+    answer = request(config, verb, args, render.Progress())
+    print(render.done(answer), flush=True)
+    if told := render.probation(answer):
+        print(told, flush=True)
+    if warning := render.narrow(answer):
+        complain(warning)
+    if (files := _last_change(config, answer["version"])) and (waiting := restart.changed(*files)):
+        complain(restart.advice(waiting))
+    if files and rekey.changes_crypto(*files):
+        complain(rekey.ADVICE)
+    return answer
+
+
+def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
+    """Return the content of corosync.conf before and after the change to `version`, or None if this node lacks either file.
+
+    The old content is read from the saved versions, because the user may have edited the live file before running
+    `config push`.
+    """
+    from corolistener.coroconf.tree import parse
+    from corolistener.host.corosync_conf import Versions
+
+    try:
+        versions = Versions(schema.load(config).cluster.corosync_conf)
+        earlier = [each.id.version for each in versions.earlier() if each.id.version < version]
+        if not earlier or versions.present().id.version < version:
+            return None
+        return parse(versions.kept(earlier[-1])), parse(versions.read())
+    except ConfigError:
+        return None
+
+
+def _session(config: str | None, open_session: Callable[[str], Client]) -> Client:
+    """Open a session with the daemon.
+
+    If the settings file is unusable, the daemon keeps running with the last good settings. In that case, this function looks
+    for the socket in the run directory that those settings specify.
+    """
+    try:
+        return open_session(schema.load(config).paths.run)
+    except ConfigError as error:
+        directory = last_good.daemons_directory(config)
+        if directory is None:
+            raise
+        try:
+            session = open_session(directory)
+        except ClientError:
+            if os.path.exists(f"{directory}/{CLIENT}"):
+                raise  # a daemon runs, but this user may not connect to it
+            raise error from None
+        complain(f"{error}; asking the daemon that runs with the last good settings")
+        return session
+
+
+def tell_panic(status: dict[str, Any]) -> None:
+    """Print a line on stderr if the cluster is in panic mode."""
+    if status.get("panic"):
+        complain(render.panic(status["panic"]))
+
+
+def tell_state(status: dict[str, Any], as_json: bool) -> None:
+    """Print warnings if the cluster is in panic mode or this node has no quorum.
+
+    The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
+    """
+    tell_panic(status)
+    if not status["quorate"]:
+        (complain if as_json else print)(render.NO_QUORUM)
+
+
+# -- nodes
+
+
+def node_id(config: str | None, node: str, lost: bool = False) -> int:
+    """Convert a node argument of the command line to a node id. See `node_ids`."""
+    return node_ids(config, [node], lost)[0]
+
+
+def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
+    """Convert node arguments of the command line to node ids, without duplicates. Raises RequestRefused.
+
+    For the accepted forms, see the function `meant`. If `lost` is set, also accept the id of a node that was removed from the
+    nodelist but is still in the cluster's records.
+    """
+    with reader(config) as daemon:
+        status = daemon.status()
+        listed = [(int(each["id"]), str(each["name"])) for each in status["nodes"]]
+        if lost and any(_whole(node) and int(node) not in dict(listed) for node in nodes):
+            remembered = {*status["waits_for"], *(each["node"] for each in (*status["owed"], *status["proven"]))}
+            remembered.update(each["id"] for each in daemon.request("vms", {"most": 0})["nodes"])
+            listed += [(node, "") for node in sorted(remembered - dict(listed).keys())]
+    return list(dict.fromkeys(meant(node, listed) for node in nodes))
+
+
+def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
+    """Convert the user's input `node` to a node id. The input is an id, a name, or a form such as `n4` or `node 4`.
+
+    `listed` contains (id, name) for each node. Raises RequestRefused if no node or several nodes match. The error message lists
+    the nodes that the user can choose from.
+    """
+    found = _matching(node, listed)
+    if len(found) == 1:
+        return found.pop()
+    if found:
+        which = " or ".join(f"n{each}" for each in sorted(found))
+        raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
+    near = nearest(node, [name for _, name in listed])
+    there = vm_text.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
+    raise RequestRefused("no-such-node", f"there is no node {node!r}; there are {there}{near}")
+
+
+def _matching(node: str, listed: Sequence[tuple[int, str]]) -> set[int]:
+    """Return the ids of the nodes that match the input. The form `n4` is tried only if the input matches no name and no id."""
+    found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
+    if not found and (number := NUMBERED.fullmatch(node)):
+        found = {each for each, _ in listed if each == int(number[1])}
+    return found
+
+
+def _whole(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= DIGITS_MOST
+
+
+def node_names(config: str | None) -> dict[int, str]:
+    """Return the display names of the nodes, by id."""
+    with reader(config) as daemon:
+        return vm_text.names_of(daemon.status()["nodes"])
+
+
+# -- VMs
+
+
+def vms(daemon: Client, **which: Any) -> dict[str, Any]:
+    """Return the daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
+    answer = page = daemon.request("vms", which)
+    while page["more"] is not None:
+        page = daemon.request("vms", {**which, "after": page["more"]})
+        answer["vms"] += page["vms"]
+    return answer
+
+
+def find_vm(daemon: Client, name: str) -> dict[str, Any] | None:
+    """Return the daemon's record of one VM; None if the VM is not managed."""
+    found = daemon.request("vms", {"names": [name]})["vms"]
+    return dict(found[0]) if found else None
+
+
+def vm(config: str | None, name: str) -> dict[str, Any]:
+    """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
+    with reader(config) as daemon:
+        found = find_vm(daemon, name)
+        if found is not None:
+            return found
+        known = vms(daemon)
+    one = next((each for each in known["unmanaged"] if each["name"] == name), None)
+    if one is not None:
+        node = next((each["name"] or str(each["id"]) for each in known["nodes"] if each["id"] == one["node"]), "")
+        runs = f"; runs on {node}" if node else ""
+        change = f"`{commands.about_vm('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
+        raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {change}")
+    near = nearest(name, [each["name"] for each in known["vms"]])
+    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{near or '; see `corolistener vm list`'}")

@@ -1,0 +1,57 @@
+"""Prepares this node for live migration with TLS. Used by `init`, `join` and `config keygen --tls`."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import Document
+from corolistener.effects.keys import certificates
+from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
+from corolistener.errors import RequestRefused
+from corolistener.host import systemd
+from corolistener.host.local_node import node_here
+from corolistener.settings.schema import Settings
+
+
+def needed(found: Settings) -> list[Credentials]:
+    """Return the programs (libvirt, QEMU) that need TLS certificates with these settings."""
+    vms = found.vms
+    if vms.uri is None:
+        return []
+    transport = urlsplit(vms.migrate_uri).scheme.partition("+")[2]
+    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and vms.uri.startswith("qemu")}
+    return [each for each in uses if uses[each]]
+
+
+def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
+    """Create the certificates, open libvirt's TLS port, and print each step. Certificates installed by an administrator are
+    kept. `document` is corosync.conf.
+
+    Returns whether libvirt was restarted to open its TLS port. Raises RequestRefused, ConfigError, EffectError.
+    """
+    made = []
+    for each in needed(found):
+        if (foreign := each.foreign()) is not None:
+            print(f"keeping the certificates of {each.program}, because corolistener did not create {foreign}")
+            continue
+        addresses = _addresses(document)
+        certificates.write(each, key_paths, addresses)
+        print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
+        made.append(each)
+    if LIBVIRT not in made:
+        return False
+    if not systemd.systemd():
+        print("restart libvirtd with --listen, because systemd does not run here")
+        return False
+    if unit := certificates.listen():
+        print(f"enabled {unit}, and restarted libvirt; VMs keep running")
+    return bool(unit)
+
+
+def _addresses(document: Document) -> tuple[str, ...]:
+    facts = read_facts(document)
+    me = node_here(facts.nodes)
+    if me is None or (node := facts.node(me)) is None:
+        raise RequestRefused("no-place", f"{document.path}: no address of this machine is in the nodelist: correct that first")
+    return node.addresses

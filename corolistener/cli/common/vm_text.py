@@ -1,0 +1,192 @@
+"""Formats VMs and their nodes as human-readable text. The texts for status codes are in `render`."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from corolistener.cli.common import render
+from corolistener.core.placement.obstacles import explained
+from corolistener.wire.control.arguments import one_line
+
+Frame = dict[str, Any]
+LABEL = 14
+
+
+def names_of(carriers: Iterable[Frame]) -> dict[int, str]:
+    """Return the display names of the nodes, by id. A node without a name is shown as "node ID"."""
+    return {each["id"]: each["name"] or f"node {each['id']}" for each in carriers}
+
+
+def called(names: dict[int, str], node: object) -> str:
+    """Return the display name of a node, even if the node is not in `names`; "-" for None."""
+    return names.get(int(str(node)), f"node {node}") if node is not None else "-"
+
+
+def enumerated(words: Sequence[str], most: int = 20) -> str:
+    """Join words as `a`, `a and b` or `a, b and c`. A list longer than `most` is truncated and ends with `and N more`."""
+    shown = [*words[:most], *([f"{len(words) - most} more"] if len(words) > most else [])]
+    return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
+
+
+def memory(mib: int | None) -> str:
+    """Format a memory size, for example `512 MiB`, `4 GiB` or `1.5 GiB`."""
+    if mib is None:
+        return "-"
+    return f"{mib} MiB" if abs(mib) < 1024 else f"{round(mib / 1024, 1):g} GiB"
+
+
+def count(vms: int) -> str:
+    """Format a number of VMs, for example `1 VM` or `2 VMs`."""
+    return f"{vms} VM" if vms == 1 else f"{vms} VMs"
+
+
+def state(vm: Frame) -> str:
+    """Return the state in one word. A VM without an instance is "down" if it should run, else "off"."""
+    if vm["state"] == "none":
+        return "down" if vm["on"] else "off"
+    return str(vm["state"])
+
+
+def refusals(found: Iterable[Frame]) -> str:
+    """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
+    return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
+
+
+PAUSES = {
+    "user": "by its user; `corolistener vm start` resumes it",
+    "busy": "the hypervisor is busy with it (dump, save, snapshot or migration)",
+    "starting": "the hypervisor is starting it",
+    "io-error": "I/O error",
+    "panicked": "its system has crashed",
+    "watchdog": "its own watchdog has stopped it",
+}
+"""The text for each reason why a VM is suspended, by the `pause` code that the daemon sends."""
+
+
+def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
+    """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
+    if pause := vm.get("pause"):  # an older daemon does not send this key
+        yield f"suspended: {PAUSES.get(pause, pause)}"
+    if vm["frozen"]:
+        yield f"frozen: it {vm['frozen']}"
+    if vm["unmanaged"]:
+        yield f"not in our care any more: {vm['unmanaged']}"
+    for other in vm["others"]:
+        yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
+    if vm["owed"]:
+        yield "owed: " + owed(vm)
+    if advice := vm.get("advice"):  # an older daemon does not send this key
+        yield advice
+    if vm["to"] is not None:
+        to = called(names, vm["to"])
+        yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"
+    yield from _node_problems(vm, names)
+    yield from _relocation_problems(vm)
+
+
+def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
+    """Yield the VM's problems on each node: failed starts or migrations, crashes, and unexpected instances."""
+    for trouble in vm["troubles"]:
+        end = ", given up" if trouble["given_up"] else ""
+        yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
+    if vm["tried"]:
+        yield "failed to run on " + ", ".join(called(names, node) for node in vm["tried"])
+    for instance in vm["instances"]:
+        if instance["stuck"]:
+            yield f"{called(names, instance['node'])}: it could not be migrated: {instance['stuck']}"
+        if instance["node"] not in (vm["node"], vm["to"]):
+            by = "started by hand" if instance["rogue"] else "left over"
+            yield f"{instance['state']} on {called(names, instance['node'])} as well, {by}"
+
+
+def _relocation_problems(vm: Frame) -> Iterator[str]:
+    """Yield the reasons why the VM, as currently defined, cannot start on another node."""
+    if unkept := vm.get("unkept"):  # an older daemon does not send this key
+        elsewhere = "another node would start it from an older definition" if vm["definition"] else "not relocatable"
+        yield f"{elsewhere}: its definition cannot be stored: {unkept}"
+    if bound := vm.get("bound"):  # an older daemon does not send this key
+        yield f"not relocatable: no other node has {bound}"
+    if vm["local"]:
+        yield "not relocatable: no other node can access " + ", ".join(vm["local"])
+
+
+def owed(vm: Frame) -> str:
+    """Return the reason why a VM is down although it should be running."""
+    words = render.word(render.OWED, vm["why"])
+    if vm.get("agent_said"):  # an older daemon does not send this key
+        words += f"; its fence agent failed: {vm['agent_said']}"
+    return f"{words}: {refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
+
+
+def standing(vm: Frame, names: dict[int, str]) -> str:
+    """Return a progress line with the state, node and problems of a VM."""
+    told = "; ".join(reasons(vm, names))
+    return f"{vm['name']} is {state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
+
+
+def table(answer: Frame) -> Iterator[str]:
+    """Yield one line per managed VM, then one line per unmanaged VM."""
+    names = names_of(answer["nodes"])
+    rows = [("name", "node", "state", "gen", "memory", "priority", "")]
+    for vm in answer["vms"]:
+        node, size = called(names, vm["node"]), memory(vm["memory_mib"])
+        told = "; ".join(reasons(vm, names))
+        rows.append((vm["name"], node, state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
+    for each in answer["unmanaged"]:
+        node = "here" if each["node"] is None else called(names, each["node"])
+        rows.append((each["name"], node, "unmanaged", "-", "-", "-", each["why"]))
+    return render.table(rows)
+
+
+def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for everything known about one VM."""
+    yield "name", vm["name"]
+    yield "node", called(names, vm["node"]) + (f", goes to {called(names, vm['to'])}" if vm["to"] is not None else "")
+    yield "state", state(vm) + ("" if vm["on"] else ", marked as off")
+    for reason in reasons(vm, names):
+        yield "reason", reason
+    yield "generation", str(vm["generation"])
+    yield "priority", f"{vm['priority']}, start order {vm['order']}"
+    yield "needs", f"{memory(vm['memory_mib'])}, {vm['cpus']} cpus, storages: {', '.join(vm['storages']) or 'none'}"
+    yield "together", ", ".join(vm["together"]) or "-"
+    yield "apart", ", ".join(vm["apart"]) or "-"
+    yield (
+        "may run on",
+        "any node" if vm["nodes"] is None else ", ".join(called(names, each) for each in vm["nodes"]) or "no node",
+    )
+    for each in vm.get("lacks", ()):  # an older daemon does not send this key
+        yield "cannot start", f"on {called(names, each['node'])} without {each['need']}"
+    for instance in vm["instances"]:
+        yield "instance", f"{instance['state']} on {called(names, instance['node'])}, generation {instance['generation']}"
+    if vm["definition"]:
+        yield "definition", vm["definition"][:16]
+
+
+def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Format (label, text) pairs as aligned lines. Control characters are replaced."""
+    return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
+
+
+def plan(answer: Frame, names: dict[int, str], without: str) -> Iterator[str]:
+    """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
+    if not answer["quorate"]:
+        yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with quorum:"
+    rows = [("vm", "from", "to", "left there", "because")]
+    for each in answer["placements"]:
+        because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
+        where = called(names, each["from"]), called(names, each["to"])
+        rows.append((each["vm"], *where, memory(each["left_mib"]), because))
+    if len(rows) > 1:
+        yield from render.table(rows)
+    stay = [(each["vm"], called(names, each["from"]), refusals(each["refusals"])) for each in answer["owed"]]
+    stay += [(each["vm"], called(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
+    if stay:
+        if len(rows) > 1:
+            yield ""
+        yield "would not be placed:"
+        yield from render.table([("vm", "from", "why"), *stay])
+    every = len(answer["placements"]) + len(stay)
+    yield (
+        f"{without}, {len(answer['placements'])} of {count(every)} would go to other nodes"
+        if every
+        else (f"{without}, nothing would happen: no VM runs there")
+    )

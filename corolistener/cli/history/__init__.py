@@ -1,0 +1,1 @@
+"""The commands that explain the past: events, incidents, reasons and journals."""

@@ -1,0 +1,123 @@
+"""Show the event history: the stored log entries of this node, or of all nodes if they share a PostgreSQL database."""
+
+import argparse
+import json
+import time
+from collections.abc import Iterator
+
+from corolistener.cli.common import session, vm_text
+from corolistener.cli.common.parser import Parser, complain, nearest
+from corolistener.cli.history import times
+from corolistener.cli.history.stores import Stores
+from corolistener.effects.store.reader import Reader, Row, Wanted
+from corolistener.effects.store.sharing import Newest
+from corolistener.errors import EffectError
+from corolistener.logs.catalogue import CATALOGUE
+from corolistener.logs.line import line_of
+from corolistener.wire import former
+
+PAGE = 1000
+FIRST = 10
+"""The number of past events that --follow shows first, if --since is not given."""
+OVERLAP = 1000
+"""The number of recent event ids that --follow reads again in each poll.
+
+If several nodes write to one database, an event with a lower id can appear later than an event with a higher id.
+"""
+FOLLOW_S = 1.0
+
+
+def arguments(parser: Parser) -> None:
+    """Add the options --since, --until, --vm, --node, --code, --details, --json, and either --follow or --all."""
+    times.option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.moment)
+    times.option(parser, "--until", "events before this time", times.moment)
+    parser.add_argument("--vm", metavar="NAME", help="events about this VM")
+    parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
+    parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
+    parser.add_argument("--details", action="store_true", help="also show each action with its reason, and each state change")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--follow", action="store_true", help="show new events as they occur, until Ctrl-C")
+    which.add_argument("--all", action="store_true", help="also query the other nodes, and show all events sorted by time")
+
+
+def code(text: str) -> str:
+    """Validate the argument of --code, and return the code under which such events are stored."""
+    if text not in CATALOGUE and text not in former.UNUSED_CODES:
+        if renamed := [new for new, old in former.CODES.items() if old == text]:
+            return renamed[0]
+        raise argparse.ArgumentTypeError(f"unknown code {text!r}{nearest(text, CATALOGUE) or '; see corolistener-log(7)'}")
+    return text
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the events. Raises ConfigError, EffectError, RequestRefused."""
+    stores = Stores(session.load(args.config))
+    place, names = stores.place, stores.names
+    node = stores.node(args.node) if args.node is not None else None
+    wanted = Wanted(args.since, args.until, args.vm, node, (args.code,) if args.code else (), args.details)
+    if args.all:
+        events, complete = _everywhere(stores, wanted)
+        _print(iter(events), names, args.json)
+        return int(not complete)
+    found = _followed if args.follow else _listed
+    try:
+        _print(found(Reader(place.remote or place.local), wanted), names, args.json)
+    except EffectError as error:
+        if not place.remote or args.follow:
+            raise
+        complain(f"{error.why}; showing only the local events that are queued for the database")
+        _print(_listed(Reader(place.local), wanted), names, args.json)
+        return 1
+    return 0
+
+
+def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
+    """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning if events are missing.
+
+    The timestamps of other nodes are converted to this node's clock, so that a cause is listed before its effect.
+    """
+    found = stores.everywhere(Newest(wanted))
+    missing = found.missing + [f"{who}: only the newest are shown; use a shorter period or a filter" for who in found.shortened]
+    for why in missing:
+        complain(f"events are missing: {why}")
+    return found.by_time(), not missing
+
+
+def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
+    """Yield the events sorted by time.
+
+    Each page is read in its own transaction, because a long transaction would stop SQLite from emptying its write-ahead log.
+    """
+    page = reader.listed(wanted, None, PAGE)
+    while page:
+        yield from page
+        page = reader.listed(wanted, page[-1], PAGE)
+
+
+def _followed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
+    """Yield past events sorted by time, then keep yielding new events as they arrive."""
+    last = reader.last()
+    shown = {each["id"] for each in reader.arrived(wanted, last - OVERLAP)}
+    for each in _listed(reader, wanted) if wanted.since is not None else reader.newest(wanted, FIRST):
+        shown.add(each["id"])
+        yield each
+    while True:
+        before, last = last, reader.last()
+        for each in reader.arrived(wanted, before - OVERLAP):
+            if each["id"] not in shown:
+                shown.add(each["id"])
+                yield each
+        shown = {each for each in shown if each > last - OVERLAP}
+        time.sleep(FOLLOW_S)
+
+
+def _print(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
+    for each in events:
+        when = each["time"].isoformat(timespec="microseconds")
+        if as_json:
+            shown = {key: value for key, value in each.items() if key not in ("id", "process", "number")}
+            print(json.dumps({**shown, "time": when}), flush=True)
+        else:
+            line = line_of(each["code"], tuple(each["fields"].items()))
+            print(f"{when} {vm_text.called(names, each['node'])} {each['severity']} {line}", flush=True)

@@ -1,0 +1,221 @@
+"""Show the timeline of a failure, from the failed node's last sign of life until its VMs run again, and the VMs' downtime.
+
+The other nodes are asked for their events, so the answer is the same on every node."""
+
+import argparse
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import asdict
+from math import ceil
+from typing import Any
+
+from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.history_text import last_words, meaning, seconds, when
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.history.stores import QUICK_S, Found, Stores
+from corolistener.effects.store.reader import Wanted
+from corolistener.effects.store.sharing import During, Newest
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.history.incidents import MARKS, MILESTONES, Incident, Step, incidents, nodes_of, outages, timeline
+from corolistener.logs.line import fields_of_nodes, line_of
+from corolistener.wire.control.arguments import one_line
+
+Frame = dict[str, Any]
+SPARE_MS = 5000
+"""A margin in ms that widens the time range of a query for an incident's events.
+
+The margin is needed because nodes detect a failure at different times.
+"""
+SAME_MS = 100
+"""Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
+DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
+NONE = "no incident is recorded"
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands `last`, `list` and `show ID`. Each accepts --json."""
+    actions = parser.add_subparsers(dest="action", metavar="last|list|show", required=True)
+    actions.add_parser("last", help="show the newest incident")
+    actions.add_parser("list", help="list the incidents, oldest first")
+    actions.add_parser("show", help="show one incident").add_argument(
+        "id", metavar="ID", type=_id, help="incident id from `list`"
+    )
+    for each in actions.choices.values():
+        each.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def _id(text: str) -> str:
+    if not re.fullmatch(r"[0-9]+\.[0-9]+", text):
+        raise argparse.ArgumentTypeError(
+            f"expected an id such as 12.0, as `corolistener incident list` shows it, found {text!r}"
+        )
+    return text
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print one incident or the list of incidents, and return 0. Raises ConfigError, EffectError, RequestRefused.
+
+    Nodes that do not answer are named in the output, and do not change the exit status.
+    """
+    stores = Stores(session.load(args.config))
+    marks = stores.everywhere(Newest(Wanted(codes=MARKS)), QUICK_S)
+    if not marks.answers:
+        raise EffectError("store", marks.missing[-1].removeprefix("here: "))
+    found = incidents(list(marks.events.values()))
+    missing = _silent(marks) + [f"{who}: its oldest incidents are left out" for who in marks.shortened]
+    if args.action == "list":
+        frame = {"incidents": [_heading(each) for each in found], "missing": missing}
+        lines = _list(frame, stores.names)
+    else:
+        at = _chosen(found, getattr(args, "id", None), missing)
+        frame = _report(stores, found[at], next(iter(found[at + 1 :]), None))
+        lines = _show(frame, stores.names)
+    print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
+    return 0
+
+
+def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
+    """Return the index of the incident with the id `wanted`. If `wanted` is None, choose the newest. Raises RequestRefused."""
+    for at in reversed(range(len(found))):
+        if wanted is None or any(each["fields"]["incident"] == wanted for each in found[at].losses):
+            return at
+    for why in missing:
+        complain(why)
+    raise RequestRefused("no-incident", f"there is no incident {wanted}; see `corolistener incident list`" if found else NONE)
+
+
+def _silent(found: Found) -> list[str]:
+    return [f"no events from {why}" for why in found.missing]
+
+
+def _heading(incident: Incident) -> Frame:
+    began = incident.began.isoformat(timespec="milliseconds")
+    return {"id": incident.id, "began": began, "ms": incident.ms, "lost": incident.lost, "quorum_kept": incident.quorum_kept}
+
+
+def _report(stores: Stores, incident: Incident, following: Incident | None) -> Frame:
+    found = stores.everywhere(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
+    steps = timeline(incident, found.events.values(), following)
+    missing = _silent(found) + [
+        f"{who}: some events are left out; `corolistener events` shows all of them" for who in found.shortened
+    ]
+    for node in sorted(set(incident.lost) - {each["node"] for each in (*incident.losses, *incident.words)}):
+        missing.append(f"{vm_text.called(stores.names, node)} has no record of its own failure, so the cause is not known")
+    return {
+        **_heading(incident),
+        "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],
+        "vms": [asdict(each) for each in outages(incident, steps)],
+        "last_words": [{"node": each["node"], "fields": each["fields"]} for each in incident.words],
+        "timeline": [_step(step) for step in steps if step.row["severity"] != "DEBUG"],
+        "missing": missing,
+    }
+
+
+def _step(step: Step) -> Frame:
+    row = step.row
+    return {
+        "ms": step.ms,
+        **{key: value for key, value in row.items() if key in ("node", "ring", "severity", "code", "fields")},
+    }
+
+
+def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
+    """Yield (time in ms, description) for each main event of the incident."""
+    witnesses = incident.witnesses
+    for ms, row in steps:
+        code, fields, who = row["code"], row["fields"], vm_text.called(names, row["node"])
+        if row in witnesses and (lost := nodes_of(row)):
+            former = f"; {vm_text.called(names, fields['former'])} was master" if fields["former"] else ""
+            yield ms, f"{who} detects the loss of {_nodes(lost, names)}{former}"
+        elif code == "proven":
+            by = f" ({fields['by']})" if fields["proof"] == "operator" else ""
+            yield ms, f"{vm_text.called(names, fields['node'])} runs nothing: {render.word(render.PROOF, fields['proof'])}{by}"
+        elif code == "lease-ended":
+            yield ms, f"{who} stops acting: {render.word(render.REASON, fields['reason'])}"
+        elif code == "lease-gained":
+            yield ms, f"{who} is in a quorum again"
+        elif code == "role" and fields["role"] == "master":
+            yield ms, f"{who} is master"
+        elif code in DUTIES and fields != {"moved": "no moved hook"}:  # "no moved hook" means that no database is configured
+            yield ms, f"{who} {DUTIES[code]}"
+
+
+def _nodes(nodes: list[int], names: dict[int, str]) -> str:
+    return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
+
+
+def _what(frame: Frame, names: dict[int, str]) -> str:
+    lost = [vm_text.called(names, node) for node in frame["lost"]] + ([] if frame["quorum_kept"] else ["the quorum"])
+    return f"loss of {vm_text.enumerated(lost)}" if frame["lost"] else "loss of a lease"
+
+
+def _list(frame: Frame, names: dict[int, str]) -> Iterator[str]:
+    rows = [
+        (each["id"], when(each["began"]), "no end" if each["ms"] is None else render.duration(each["ms"]), _what(each, names))
+        for each in frame["incidents"]
+    ]
+    yield from render.table([("id", "began", "took", "what"), *rows]) if rows else [NONE]
+    yield from frame["missing"]
+
+
+def _show(frame: Frame, names: dict[int, str]) -> Iterator[str]:
+    took = "no end is recorded" if frame["ms"] is None else f"over after {render.duration(frame['ms'])}"
+    yield f"incident {frame['id']}: {_what(frame, names)} at {when(frame['began'])}; {took}"
+    words = (last_words(vm_text.called(names, each["node"]), each["fields"]) for each in frame["last_words"])
+    vms = [_outage(each, names) for each in frame["vms"]]
+    parts = {
+        "what happened, after the last sign of life": [f"{seconds(each['ms'])}  {each['text']}" for each in frame["summary"]],
+        "what it cost": list(render.table([("vm", "was on", "downtime", "then"), *vms]))
+        if vms
+        else ["no VM is known to have stopped"],
+        "last words": [line for lines in words for line in lines],
+        "what is missing": frame["missing"],
+        "what each node saw": list(_timeline(frame["timeline"], names)),
+    }
+    for title, lines in parts.items():
+        yield from ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ()
+
+
+def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
+    name, was = vm["vm"], vm_text.called(names, vm["was"])
+    if vm["up_ms"] is None:
+        return name, was, "no end", f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
+    ms = vm["up_ms"] - vm["down_ms"]
+    downtime = ("" if vm["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
+    return name, was, downtime, f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
+
+
+def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
+    """Yield one line for each log entry of the timeline.
+
+    Identical entries from several nodes are merged into one line, unless merging would reorder a node's entries. The first
+    warning with each log code also shows the meaning of the code.
+    """
+    lines: list[tuple[Frame, list[int], str]] = []
+    of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
+    for step in steps:
+        text, node = _text(step, names), step["node"]
+        at = of_text.get(text, -1)
+        if at <= of_node.get(node, -1) or step["ms"] > lines[at][0]["ms"] + SAME_MS:
+            at = of_text[text] = len(lines)
+            lines.append((step, [], text))
+        lines[at][1].append(node)
+        of_node[node] = at
+    who = [
+        ",".join(vm_text.called(names, n) for n in sorted(nodes)) if len(nodes) < 6 else f"{len(nodes)} nodes"
+        for _, nodes, _ in lines
+    ]
+    width = max(map(len, who), default=0)
+    for (step, _, text), nodes in zip(lines, who, strict=True):
+        new = step["severity"] != "INFO" and step["code"] not in explained
+        explained.add(step["code"])
+        yield f"{seconds(step['ms'])}  {nodes:{width}}  {text}{meaning(step['code']) if new else ''}"
+
+
+def _text(step: Frame, names: dict[int, str]) -> str:
+    """Return the log line of a timeline step, with node ids replaced by node names."""
+    fields = dict(step["fields"])
+    for key in fields.keys() & fields_of_nodes(step["code"]):
+        fields[key] = ",".join(names.get(int(node), node) if node.isdecimal() else node for node in fields[key].split(","))
+    return line_of(step["code"], tuple(fields.items()))

@@ -1,0 +1,58 @@
+"""Save the journal of this node's daemon, or list the saved journals. A journal contains the most recent events and decisions;
+`corolistener replay FILE` shows them."""
+
+import argparse
+import json
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import Parser, complain, redaction
+from corolistener.errors import EffectError
+from corolistener.host import files
+
+NAME = re.compile(r"journal-(?P<why>[a-z]+)-[0-9T]+(?P<secrets>-secrets)?")
+WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated"}
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands `save [--redact|--no-redact]` and `list [--json]`."""
+    actions = parser.add_subparsers(dest="action", metavar="save|list", required=True)
+    redaction(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
+    listing = actions.add_parser("list", help="list the saved journals, oldest first")
+    listing.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Save the journal or list the saved journals, and return 0. Raises ConfigError, ClientError, EffectError."""
+    if args.action == "save":
+        path = session.request(args.config, "journal-dump", {"secrets": not args.redact})["path"]
+        if not path.startswith("/"):  # if saving failed, the daemon sends the reason instead of a path
+            raise EffectError("journal", path.strip('"'))
+        print(path)
+        if not args.redact:
+            complain("this file can contain passwords of VMs")
+        return 0
+    found = _saved(Path(session.load(args.config).paths.state))
+    if args.json:
+        print(json.dumps({"journals": found}))
+    elif found:
+        rows = [(j["time"], render.word(WHY, j["why"]), "no" if j["redacted"] else "yes", j["path"]) for j in found]
+        print("\n".join(render.table([("saved", "because", "secrets", "file"), *rows])))
+    else:
+        print("no journal is saved; `corolistener journal save` saves one")
+    return 0
+
+
+def _saved(directory: Path) -> list[dict[str, Any]]:
+    found = []
+    try:
+        for path in sorted(directory.iterdir()) if directory.exists() else ():
+            if name := NAME.fullmatch(path.name):
+                time = datetime.fromtimestamp(path.lstat().st_mtime, UTC).isoformat(timespec="seconds")
+                found.append({"path": str(path), "time": time, "why": name["why"], "redacted": not name["secrets"]})
+    except OSError as error:
+        raise EffectError("journals", files.words(error, directory)) from None
+    return sorted(found, key=lambda each: str(each["time"]))

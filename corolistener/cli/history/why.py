@@ -1,0 +1,205 @@
+"""Explain the choice of master, the placement of a VM or the state of a node, and what would change the decision.
+
+The explanations use the same rules as the daemon's decisions. Each change of state is saved in the event history, so that --at
+can explain a past state.
+"""
+
+import argparse
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.history_text import when
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.history import times, why_past
+from corolistener.cli.history.stores import Stores
+from corolistener.core.placement.obstacles import Obstacle, explained
+from corolistener.core.protocol import commands
+from corolistener.errors import RequestRefused
+from corolistener.history.overview import overview
+from corolistener.wire.control.arguments import one_line
+
+Frame = dict[str, Any]
+
+
+class Facts(NamedTuple):
+    """The current or past state of the cluster, in the format of history/overview.
+
+    `vm` is the VM that the user asks about. `vm` is None if the user does not ask about a managed VM.
+    """
+
+    cluster: Frame
+    nodes: list[Frame]
+    vm: Frame | None
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands master, vm NAME, node NODE; each with [--at TIME]."""
+    about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
+    about.add_parser("master", help="why this node is master, and why the others are not")
+    about.add_parser("vm", help="why a VM is on its node, and where it would move").add_argument("name", metavar="NAME")
+    about.add_parser("node", help="why a node gets no VMs or cannot be master").add_argument("name", metavar="NODE")
+    for each in about.choices.values():
+        times.option(each, "--at", f"explain a past state from the event history, at a time such as {times.EXAMPLES}", _past)
+
+
+def _past(text: str) -> datetime:
+    found = times.moment(text)
+    if found > datetime.now(UTC):
+        raise argparse.ArgumentTypeError(f"{text} is in the future: it is {when(datetime.now(UTC))} now, and times are in UTC")
+    return found
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the explanation and return 0. Raises ConfigError, ClientError, RequestRefused."""
+    vm = args.name if args.about == "vm" else None
+    if args.at is not None:
+        past, heading = why_past.known_at(Stores(session.load(args.config)), args.at, vm)
+        print(heading)
+        facts = Facts(past.cluster, past.nodes, past.vm)
+    else:
+        with session.reader(args.config) as daemon:
+            cluster, nodes = overview(daemon.status(), daemon.request("vms", {"most": 0})["nodes"])
+        facts = Facts(cluster, nodes, session.vm(args.config, vm) if vm is not None else None)
+    for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
+        print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
+    return 0
+
+
+def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    status, names, nodes = facts.cluster, vm_text.names_of(facts.nodes), {node["id"]: node for node in facts.nodes}
+    master = nodes.get(status["master"])
+    if not status["quorate"]:
+        yield render.NO_QUORUM
+    elif master is None:
+        yield "there is no master, because no member can be master"
+    elif master["eligible"]:
+        yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
+    else:
+        yield f"{names[master['id']]} is master, although no node is eligible; its own problems: {_obstacles(master)}"
+    for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
+        if node is not master:
+            yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"
+    if status["waits_for"]:
+        former = vm_text.enumerated([vm_text.called(names, node) for node in status["waits_for"]])
+        yield f"the service will start once it is known to have stopped on {former}"
+    yield from why_past.last_master(args.config, args.at, status["master"])
+
+
+def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str:
+    """Return the reason why this node is not the master."""
+    if missing := _missing(node):
+        return missing
+    if not node["eligible"]:
+        return f"cannot be master: {_obstacles(node)}"
+    if master is None:
+        return "could be master"
+    edit = f"corolistener node edit {names[node['id']]} --priority {master['priority'] + 1}"
+    tie = ", but the lower id wins a tie" if node["priority"] == master["priority"] else ""
+    return f"could be master, too{tie}; `{edit}` would make it master"
+
+
+def _missing(node: Frame) -> str:
+    """Return the reason why this node is not a member; '' for a member."""
+    if node["status"] != "joined":
+        return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
+    return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
+
+
+def _obstacles(node: Frame) -> str:
+    return "; ".join(render.obstacle(node, code) for code in node["why"])
+
+
+def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    found, names = facts.vm, vm_text.names_of(facts.nodes)
+    if found is None:
+        raise RequestRefused("unknown-vm", f"no managed VM was named {args.name!r} at that time")
+    yield vm_text.standing(found, names)
+    if not facts.cluster["quorate"]:
+        yield render.NO_QUORUM
+    elif args.at is None:
+        yield from _elsewhere(args.config, found, facts.nodes)
+    if found["why"] == "no-proof":
+        yield _confirm(vm_text.called(names, found["node"]), found["node"])
+    yield from why_past.last_placement(args.config, args.at, found)
+    needs, history = commands.about_vm("show", found["name"]), commands.history_of_vm(found["name"])
+    yield f"`{needs}` shows what it needs; `{history}` shows its history"
+
+
+def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
+    """Yield lines that explain where a VM would start if its node were lost now, and whether each other
+    node can take the VM."""
+    names = vm_text.names_of(nodes)
+    here = vm_text.called(names, vm["node"])
+    with session.reader(config) as daemon:
+        try:
+            planned = daemon.request("plan", {"lose": [vm["node"]]})
+        except RequestRefused as error:  # the ledger is not open
+            yield error.why
+            return
+        asked = daemon.request("vms", {"names": [vm["name"]], "explain": True})
+    for each in planned["placements"]:
+        if each["vm"] == vm["name"]:
+            because = why_past.rule(each["reason"], each["joined"])
+            yield f"without {here}, it would start on {vm_text.called(names, each['to'])}: {because}"
+    for each in planned["owed"]:
+        if each["vm"] == vm["name"]:
+            yield f"without {here}, no node could start it: {vm_text.refusals(each['refusals'])}"
+    if not planned["quorate"]:
+        yield f"but without {here} there would be no quorum, and nothing would start"
+    candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
+    for node in nodes:
+        if node["id"] != vm["node"]:
+            yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
+    if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
+        yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
+
+
+def _takes(candidate: Frame) -> str:
+    if not candidate["obstacle"]:
+        return f"can take it: {vm_text.memory(candidate['free_mib'])} are free"
+    if candidate["obstacle"] == Obstacle.MEMORY.value:
+        return f"can take it as soon as {candidate['missing_mib']} MiB more memory is free there"
+    return f"cannot take it: {explained([(candidate['obstacle'], candidate['subject'], 0)])}"
+
+
+def _carries(node: Frame) -> str:
+    carrier = node["carrier"]
+    if carrier is None:
+        return "gets no VMs: it has no hypervisor"
+    return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.word(render.CLOSED, carrier['why'])}"
+
+
+def _confirm(name: str, node: int) -> str:
+    return f"if you are certain that {name} is off, `corolistener fence --confirm {node}` confirms that"
+
+
+def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    asked = session.meant(args.name, [(each["id"], each["name"]) for each in facts.nodes])
+    node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.names_of(facts.nodes)[asked]
+    if missing := _missing(node):
+        yield f"{name} {missing}"
+        yield from _proof(node, name) if facts.cluster["quorate"] else [render.NO_QUORUM]
+        return
+    if asked == facts.cluster["master"]:
+        yield f"{name} is master"
+    else:
+        yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
+    yield f"{name} {_carries(node)}"
+    carrier = node["carrier"] or {}
+    if maintenance := carrier.get("maintenance"):
+        by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
+        yield f"{by}`corolistener maintenance {asked} off` ends it"
+    for need in carrier.get("lacks") or ():
+        yield f"VMs that need {need} cannot start there, because the node lacks it"
+    yield from why_past.last_reset(args.config, args.at, asked)
+
+
+def _proof(node: Frame, name: str) -> Iterator[str]:
+    if node["proof"]:
+        yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
+    elif owed := node["owed"]:
+        agent = f"; its fence agent failed: {owed['agent_said']}" if owed["agent_said"] else ""
+        yield f"it has {vm_text.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
+        yield _confirm(name, node["id"])

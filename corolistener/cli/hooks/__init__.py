@@ -1,0 +1,1 @@
+"""The commands that install, list and call hooks, and the hooks that talk to VMmanager."""

@@ -1,0 +1,207 @@
+"""`hooks list` shows the configured hooks of the manager. `hooks run` calls a hook just as the daemon would."""
+
+import argparse
+import json
+import os
+import shlex
+import subprocess
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import EX_USAGE, complain, nearest
+from corolistener.cli.hooks import vmmanager
+from corolistener.client import ClientError
+from corolistener.core.model.config import NodeEntry
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host import trust
+from corolistener.settings.schema import Settings, shipped_hook
+
+COPYING = ("follow", "rejoin")
+
+
+class Hook(NamedTuple):
+    """One of the hooks through which the daemon controls the manager.
+
+    - `program`: the hook's path, or None if the hook is not used.
+    - `setting`: the name of the setting that enables the hook.
+    - `verbs`: the verbs that the hook accepts. `hooks run` uses the first verb by default.
+    """
+
+    program: str | None
+    setting: str
+    verbs: tuple[str, ...]
+
+
+def called(settings: Settings) -> dict[str, Hook]:
+    """Return the hooks that the daemon calls, by name."""
+    database = settings.database.hook if settings.database.directory else None
+    return {
+        "service": Hook(settings.service.hook, "[service] hook", ("status", "start", "stop", "kill")),
+        "database": Hook(database, "[database] directory", ("status", "promote", "demote", "kill", *COPYING)),
+        "moved": Hook(settings.service.moved, "[service] moved", ("moved",)),
+        "relocate": Hook(settings.service.relocate, "[service] relocate", ("relocate",)),
+    }
+
+
+def arguments(verbs: Any) -> None:
+    """Add the subcommands `list` and `run` to `hooks`."""
+    listed = verbs.add_parser("list", help="list the manager's hooks and whether they can be run")
+    listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    listed.set_defaults(perform=_list)
+    run = verbs.add_parser("run", help="call a hook as the daemon would")
+    names = list(called(Settings()))
+    run.add_argument("name", metavar="NAME", choices=names, help=", ".join(names))
+    run.add_argument("call", metavar="VERB", nargs="?", help="a verb from `hooks list` (default: the first verb listed)")
+    run.add_argument("--dry-run", action="store_true", help="only print the command, its variables and its input")
+    run.set_defaults(perform=_run)
+
+
+def _problem(program: str | None) -> str:
+    if program is None:
+        return ""
+    if not os.path.isfile(program):
+        return "does not exist"
+    if not os.access(program, os.X_OK):
+        return "is not executable: run chmod +x"
+    return next((str(each) for each in trust.objections([program])), "")
+
+
+def _list(args: argparse.Namespace) -> int:
+    hooks = called(session.load(args.config)) | {
+        "node-changed": Hook(shipped_hook("node-changed"), "", ("add", "edit", "remove"))
+    }
+    problems = {name: _problem(hook.program) for name, hook in hooks.items()}
+    if args.json:
+        found = [
+            {"name": name, "program": it.program, "verbs": it.verbs, "problem": problems[name]} for name, it in hooks.items()
+        ]
+        print(json.dumps(found, indent=2))
+    else:
+        rows: list[tuple[str, ...]] = [("hook", "state", "verbs", "program")]
+        for name, hook in hooks.items():
+            state = problems[name] or ("ready" if hook.program else "not used")
+            rows.append((name, state, " ".join(hook.verbs), hook.program or f"see {hook.setting}"))
+        print("\n".join(render.table(rows)))
+    return int(any(problems.values()))
+
+
+def _run(args: argparse.Namespace) -> int:
+    from corolistener.effects.service import service
+    from corolistener.host import programs
+
+    settings = session.load(args.config)
+    hook = called(settings)[args.name]
+    verb = args.call or hook.verbs[0]
+    if verb not in hook.verbs:
+        complain(f"{args.name} has no verb {verb!r}" + (nearest(verb, hook.verbs) or f"; one of {', '.join(hook.verbs)}"))
+        return EX_USAGE
+    if hook.program is None:
+        raise RequestRefused("not-used", f"the hook {args.name} is not used: {hook.setting} is not set")
+    if problem := _problem(hook.program):
+        raise ConfigError(hook.program, 0, problem)
+    if not args.dry_run and verb not in ("status", *COPYING):
+        why = f"only the daemon may call `{args.name} {verb}`, because it knows when that is safe; --dry-run shows the call"
+        raise RequestRefused("unsafe", why)
+    facts = (settings.database.facts() if args.name == "database" else {}) | _facts(args, settings, verb)
+    effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.facts())
+    variables, stdin = effect.inputs(verb, facts)
+    limit_s = _limit_s(settings, verb)
+    if args.dry_run:
+        print(f"would run, for at most {limit_s:g} s: {shlex.join((hook.program, verb))}")
+        print(*(f"  {name}={shlex.quote(value)}" for name, value in variables.items()), sep="\n")
+        print(f"standard input: {stdin}", end="")
+        return 0
+    # Run the hook directly, bypassing effects/service/service, so that the operator sees live output and can use Ctrl-C.
+    words, environment = (hook.program, verb), programs.ENVIRONMENT | variables
+    try:
+        code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode
+    except OSError as error:
+        raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
+    except subprocess.TimeoutExpired:
+        raise RequestRefused("timed-out", f"{args.name} {verb}: timed out after {limit_s:g} s") from None
+    complain(f"{args.name} {verb}: {programs.how(code)}: {_meaning(args.name, verb, code)}")
+    return code if code >= 0 else 1
+
+
+def _meaning(name: str, verb: str, code: int) -> str:
+    """Return the meaning of exit status `code` for a verb of the hook `name`."""
+    if verb != "status":
+        return {0: "done", 75: "try again later"}.get(code, "failed")
+    what = "the primary" if name == "database" else "the service"
+    return {0: f"{what} runs here", 3: f"{what} does not run here"}.get(code, "failed")
+
+
+def _limit_s(settings: Settings, verb: str) -> float:
+    from corolistener.effects.service.service import KILL_S, STATUS_S
+    from corolistener.engine.lanes import COPY_MS
+
+    limits = {"status": STATUS_S, "kill": KILL_S} | dict.fromkeys(COPYING, COPY_MS / 1000)
+    return limits.get(verb, settings.service.timeout_s)
+
+
+def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
+    """Return the input values ("facts") that the hook needs for the command `verb`. Values that are not available now are left
+    empty.
+
+    Raises RequestRefused if calling the hook could stop a primary database.
+    """
+    from corolistener.host.corosync_conf import Versions
+
+    if verb in ("status", "demote", "stop", "kill"):
+        return {"reason": "leaving"} if args.name == "service" and verb != "status" else {}
+    status = _status(args)
+    cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    nodes = {int(each.id): each for each in cluster.nodes}
+    me, master, ring = nodes.get(status.get("node", {}).get("id")), nodes.get(status.get("master", 0)), status.get("ring")
+    if verb in COPYING:
+        if not args.dry_run and (master in (None, me) or not status["quorate"]):
+            raise RequestRefused(
+                "unsafe", f"`database {verb}` would stop a primary database: run it only on a slave that has quorum"
+            )
+        return _copy_facts(settings, me, master)
+    if verb == "promote":
+        return {"replicas": _replicas(cluster.nodes, me, status)}
+    if verb == "relocate":
+        return _lost(args, status)
+    if verb == "moved":
+        return {"former": master.id if master and master != me else None, "ring": ring}
+    return {"reason": "elected", "ring": ring, "ports": cluster.ports}
+
+
+def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
+    """Return the input values for a hook call that copies the database: the primary's address and this node's name."""
+    primary = settings.facts()["cloud_ip"] or (master and master.address)
+    return {"primary": primary, "node": me and (me.name or str(me.id))}
+
+
+def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: dict[str, Any]) -> str:
+    """Return the addresses of the other members that replicate the database, separated by spaces."""
+    members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
+    return " ".join(each.address for each in nodes if each.id in members and each != me and each.replication is not False)
+
+
+def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
+    """Return the input of the `relocate` hook: the VMs that wait for a new node, and the nodes that accept VMs."""
+    if not status:
+        return {"vms": [], "nodes": []}
+    with session.reader(args.config) as daemon:
+        known = session.vms(daemon)
+    takers = {each["id"] for each in known["nodes"] if each["takes"]}
+    lost = [vm for vm in known["vms"] if vm["why"] in vmmanager.WAITING]
+    return {
+        "vms": [{key: vm[key] for key in ("name", "uuid", "memory_mib", "node")} for vm in lost],
+        "nodes": [{"id": it["id"], "name": it["name"], "address": it["ip"]} for it in status["nodes"] if it["id"] in takers],
+    }
+
+
+def _status(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the daemon's status. In a dry run, return {} if the daemon cannot be reached."""
+    try:
+        with session.reader(args.config) as daemon:
+            return daemon.status()
+    except ClientError as error:
+        if not args.dry_run:
+            raise
+        complain(f"{error}; input values that come from the daemon are left empty")
+        return {}

@@ -1,0 +1,157 @@
+"""List and test the hooks, or install the libvirt hook, which prevents managed VMs from starting on the wrong node.
+
+If VMmanager is installed, `install` also creates a symlink to this program at the path that VMmanager's scripts use.
+"""
+
+import argparse
+import shlex
+import sys
+from pathlib import Path
+
+import corolistener
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.hooks import hook_calls, vmmanager
+from corolistener.effects.vm.managed_list import NAME
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.settings.schema import PATH, Settings, shipped_hook
+
+ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate")
+DIRECTORY = "/etc/libvirt/hooks"
+PLACE = "qemu.d/corolistener"
+VMMANAGER = "/usr/local/mgr5/sbin"
+"""The directory in which VMmanager's scripts expect the `corolistener` program."""
+MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
+"""The marker line that identifies our libvirt hook.
+
+The line is the same in all versions. A hook without this line belongs to another program.
+"""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands of `hooks`."""
+    verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
+    hook_calls.arguments(verbs)
+    for action, text in (
+        ("install", "install or update the libvirt hook"),
+        ("status", "show whether the libvirt hook is installed"),
+    ):
+        verb = verbs.add_parser(action, help=text)
+        verb.add_argument(
+            "--directory", metavar="DIR", default=DIRECTORY, help=f"libvirt hook directory (default: {DIRECTORY})"
+        )
+    vmmanager.arguments(verbs)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return its exit status. Raises ConfigError, RequestRefused.
+
+    `hooks status` returns 1 if libvirt's hook is missing, or differs from the hook that `hooks install` would write.
+    """
+    if "perform" in args:
+        return int(args.perform(args))
+    directory, settings = Path(args.directory), session.load(args.config)
+    if args.action == "status":
+        wanted, place = filled(settings), directory / PLACE
+        found = _found(place)
+        print(f"{place}: {_state(found, wanted)}")
+        return int(found != wanted)
+    if install(settings, directory):
+        print("libvirt looks for hooks when it starts: `systemctl try-restart libvirtd virtqemud`; VMs keep running")
+    return 0
+
+
+def install(settings: Settings, directory: Path) -> bool:
+    """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
+
+    Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
+    startup.
+    """
+    wanted, place = filled(settings), directory / PLACE
+    found = _found(place)
+    _link(Path(VMMANAGER, "corolistener"))
+    if found is not None and MARK not in found:
+        raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
+    if found == wanted:
+        print(f"{place} is already installed")
+        return False
+    if not directory.parent.is_dir():
+        raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
+    _put(place, directory / ".corolistener.new", wanted)
+    print(f"wrote {place}")
+    return found is None
+
+
+def _link(place: Path) -> None:
+    """Create a symlink to this program at `place`, where VMmanager's scripts expect it. Never replaces another program."""
+    program = Path(sys.executable).with_name("corolistener")
+    if not place.parent.is_dir() or not program.is_file() or (place.exists() and place.samefile(program)):
+        return
+    if place.exists():
+        print(f"{place} is another program, and is left as it is", file=sys.stderr)
+        return
+    try:
+        place.unlink(missing_ok=True)  # removes a dangling symlink
+        place.symlink_to(program)
+    except OSError as error:
+        raise ConfigError(str(place), 0, error.strerror or str(error)) from None
+    print(f"linked {place} to {program}")
+
+
+def filled(settings: Settings) -> str:
+    """Return the text of the shipped hook, with the paths of this installation filled in. Raises ConfigError."""
+    path = shipped_hook("libvirt/qemu")
+    try:
+        text = Path(path).read_text(encoding="utf-8")
+    except OSError as error:
+        raise ConfigError(path, 0, error.strerror or str(error)) from None
+    places = {
+        "managed=${COROLISTENER_MANAGED:-/var/lib/corolistener/managed}": str(Path(settings.paths.state, NAME)),
+        "settings=${COROLISTENER_SETTINGS:-/etc/corolistener/corolistener.toml}": str(Path(settings.path or PATH).absolute()),
+        "run=${COROLISTENER_RUN:-/run/corolistener}": settings.paths.run,
+        # In a virtual environment, Python is a symlink. Resolve it, because AppArmor lets libvirt run only programs in
+        # /usr/bin.
+        "python=${COROLISTENER_PYTHON:-/usr/bin/python3}": str(Path(sys.executable).resolve()),
+        "package=${COROLISTENER_PACKAGE:-}": str(Path(corolistener.__file__).resolve().parent.parent),
+    }
+    for line, place in places.items():
+        if text.count(f"\n{line}\n") != 1:
+            raise ConfigError(path, 0, f"expected one line {line}")
+        text = text.replace(line, f"{line.partition(':-')[0]}:-{shlex.quote(place)}}}")
+    return text
+
+
+def _found(place: Path) -> str | None:
+    """Return the text of the installed hook; None if it is missing; "" for a binary file, which cannot be our hook."""
+    try:
+        return place.read_text(encoding="utf-8")
+    except FileNotFoundError:
+        return None
+    except UnicodeDecodeError:
+        return ""
+    except OSError as error:
+        raise ConfigError(str(place), 0, error.strerror or str(error)) from None
+
+
+def _state(found: str | None, wanted: str) -> str:
+    if found is None:
+        return "not installed: `corolistener hooks install`"
+    if MARK not in found:
+        return "not created by corolistener"
+    return "there" if found == wanted else "installed, but outdated or for other settings: `corolistener hooks install`"
+
+
+def _put(place: Path, temporary: Path, text: str) -> None:
+    """Write the hook to the file `temporary`, then rename that file to `place`.
+
+    `temporary` must be outside the hook's directory, because libvirt runs every file in that directory.
+    """
+    try:
+        place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        temporary.unlink(missing_ok=True)
+        temporary.touch(mode=0o600, exist_ok=False)
+        temporary.write_text(text, encoding="utf-8")
+        temporary.chmod(0o755)
+        temporary.rename(place)
+    except OSError as error:
+        raise ConfigError(str(error.filename or place), 0, error.strerror or str(error)) from None

@@ -1,0 +1,203 @@
+"""Implements the hooks that talk to both VMmanager and the daemon. Their scripts in vmmgr_hooks/ are thin wrappers."""
+
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import EX_USAGE, complain
+from corolistener.client import Client, ClientError, connect_admin
+from corolistener.errors import ConfigError, RequestRefused
+
+MGRCTL_S = 30
+TEMPORARY = ("busy", "no-master", "timed-out", "no-manager")
+"""Error codes that indicate a temporary failure, so that a retry may succeed."""
+WAITING = ("manager", "no-room")
+"""Reason codes (key `why`) of a VM that is waiting for a new node.
+
+With these codes, it is already proven that the VM's old node runs nothing.
+"""
+VALUES = {
+    "ip": (r"[0-9A-Fa-f.:]+", "an IP address"),
+    "name": (r"\S+", "a name without blanks"),
+    "priority": (r"[0-9]{1,10}", "a whole number"),
+    "replication": (r"on|off", "on or off"),
+}
+"""The node attributes that the manager may change. Each attribute has a regex for its valid values, and a description of the
+format."""
+
+
+def arguments(verbs: Any) -> None:
+    """Add the subcommands `node-changed` and `relocate` to `hooks`."""
+    text = "called by the manager: update the nodelist after a node has changed"
+    changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
+    changed.add_argument("change", choices=("add", "edit", "remove"))
+    changed.add_argument("id", metavar="ID", type=int, help="the node's id, in the manager and in corosync.conf")
+    text = f"{', '.join(VALUES)}; by default the values are read from mgrctl"
+    changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
+    changed.set_defaults(perform=partial(_as_hook, _node_changed))
+    relocate = verbs.add_parser(
+        "relocate", help="called by the daemon: start lost VMs on the manager's nodes with the fewest VMs"
+    )
+    relocate.set_defaults(perform=partial(_as_hook, _relocate))
+
+
+def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
+    """Call `work` and return its exit status.
+
+    Return 75 (EX_TEMPFAIL) if the daemon or the manager is temporarily unavailable.
+    """
+    try:
+        return work(args)
+    except (ClientError, RequestRefused) as error:
+        if isinstance(error, RequestRefused) and error.code not in TEMPORARY:
+            raise
+        complain(error.why)
+        return os.EX_TEMPFAIL
+
+
+def nodes(mgrctl: str) -> list[dict[str, str]]:
+    """Return the manager's nodes. mgrctl prints a line `key=value key=value ...` for each node; values may contain spaces.
+
+    Raises ConfigError if mgrctl cannot be run, RequestRefused if the manager does not answer.
+    """
+    words = [mgrctl, "-m", "vmmgr", "vmhostnode"]
+    try:
+        done = subprocess.run(
+            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=MGRCTL_S, check=False
+        )
+    except OSError as error:
+        raise ConfigError(mgrctl, 0, f"{error.strerror}: install VMmanager, or correct [vmmgr] mgrctl") from None
+    except subprocess.TimeoutExpired:
+        raise RequestRefused("no-manager", f"{' '.join(words)}: no answer for {MGRCTL_S} s") from None
+    if done.returncode or done.stdout.startswith("ERROR"):
+        why = (done.stdout + done.stderr).strip().partition("\n")[0] or f"exit {done.returncode}"
+        raise RequestRefused("no-manager", f"{' '.join(words)}: {why}")
+    lines = (dict(re.findall(r"(\w+)=(.*?)(?=\s+\w+=|\s*$)", line)) for line in done.stdout.splitlines())
+    return [node for node in lines if "id" in node]
+
+
+def _node_changed(args: argparse.Namespace) -> int:
+    """Update the nodelist after a node was changed in the manager. Idempotent, because only values that differ are written."""
+    from corolistener.host.corosync_conf import Versions
+
+    settings = session.load(args.config)
+    cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    entry = next((each for each in cluster.nodes if each.id == args.id), None)
+    if args.change == "remove":
+        return _request(args, "node-remove", {} if entry is not None else None)
+    wanted = _wanted(args, settings.vmmgr.mgrctl)
+    address = wanted.pop("ip", None)
+    if entry is None:
+        if args.change == "edit" or address is None:
+            raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
+        return _request(args, "node-add", {"address": address, **wanted})
+    if address not in (None, entry.address):
+        why = f"node {args.id} of the nodelist has the address {entry.address}, not {address}: remove it, and add it again"
+        raise RequestRefused("bad-request", why)
+    replication = {True: "on", False: "off", None: ""}[entry.replication]
+    present = {"name": entry.name, "priority": entry.priority, "replication": replication}
+    return _request(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
+
+
+def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
+    """Return the node's new attributes, from the command line or else from the manager. Raises RequestRefused, ConfigError."""
+    given = dict(word.partition("=")[::2] for word in args.values)
+    if not given:
+        node = next((each for each in nodes(mgrctl) if each["id"] == str(args.id)), None)
+        if node is None:
+            raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
+        # Do not copy the node's name from the manager. The manager allows any text as a name, but fence agents rely on the name
+        # in the nodelist.
+        given = {key: node[key] for key in VALUES if node.get(key) and key != "name"}
+    for key, value in given.items():
+        if key not in VALUES:
+            raise RequestRefused("bad-request", f"unknown key {key!r}; one of {', '.join(VALUES)}")
+        if not re.fullmatch(VALUES[key][0], value):
+            raise RequestRefused("bad-request", f"{key}: expected {VALUES[key][1]}, found {value!r}")
+    return {key: int(value) if key == "priority" else value for key, value in given.items()}
+
+
+def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None) -> int:
+    if values is None:
+        print(f"node {args.id}: nothing to change")
+    else:
+        session.change(args.config, verb, {"id": args.id, **values})
+    return 0
+
+
+@dataclass(slots=True)
+class Host:
+    """A cluster member on which the manager allows VMs to run.
+
+    - `id`: the node's id in the nodelist.
+    - `vms`: the number of VMs on the node.
+    - `limit`: the maximum number of VMs, or None for no limit.
+    """
+
+    id: int
+    vms: int
+    limit: int | None
+
+
+def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
+    """Return the cluster members that the manager lists and has not blocked. `listed` is the manager's node list.
+
+    Nodes are matched by address, or else by name.
+    """
+    found = []
+    for member in members:
+        same = [node for node in listed if node.get("ip") == member["address"]]
+        same += [node for node in listed if member["name"] and node.get("name") == member["name"]]
+        if same and same[0].get("active") != "off" and same[0].get("disabled") != "on":
+            vms, limit = same[0].get("countvm", ""), same[0].get("maxvmcount", "")
+            found.append(Host(member["id"], int(vms) if vms.isdecimal() else 0, int(limit) if limit.isdecimal() else None))
+    return found
+
+
+def _relocate(args: argparse.Namespace) -> int:
+    try:
+        facts = json.loads("" if sys.stdin.isatty() else sys.stdin.read())
+        names, members = [vm["name"] for vm in facts["vms"]], facts["nodes"]
+    except (ValueError, KeyError, TypeError):
+        complain("expected the daemon's facts on standard input: `corolistener hooks run relocate --dry-run` shows them")
+        return EX_USAGE
+    settings = session.load(args.config)
+    allowed = hosts(nodes(settings.vmmgr.mgrctl), members)
+    with connect_admin(settings.paths.run, session.CHANGE_SILENCE_S) as daemon:
+        problems = [why for name in names if (why := _start(daemon, name, allowed))]
+    if problems:
+        complain(f"{len(problems)} of {len(names)} VMs got no node: {problems[0]}")
+    return os.EX_TEMPFAIL if problems else 0
+
+
+def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
+    """Start a waiting VM on one of the `allowed` nodes. Nodes with fewer VMs are tried first, until the daemon accepts a node.
+
+    Return "" if the VM no longer waits for a node, else the reason why it could not be started.
+    """
+    vm = session.find_vm(daemon, name)
+    if vm is None or vm["why"] not in WAITING:
+        return ""  # an operator has started or stopped the VM in the meantime
+    why = f"{name}: every member is blocked in the manager, at its VM limit, or unknown to the manager"
+    for host in sorted(allowed, key=lambda host: (host.vms, host.id)):
+        if host.limit is not None and host.vms >= host.limit:
+            continue
+        try:
+            daemon.request("vm-start", {"vm": name, "node": host.id})
+        except RequestRefused as error:
+            if error.code in TEMPORARY:
+                raise
+            why = error.why
+        else:
+            host.vms += 1
+            print(f"{name}: node {host.id}", file=sys.stderr)
+            return ""
+    return why

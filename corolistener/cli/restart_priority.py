@@ -1,0 +1,45 @@
+"""Gives real-time priority to the two programs of a restart before their imports (decisions/0007).
+
+The other nodes wait only restart_ms for the next daemon process. On a busy host, the imports alone take longer than that at
+ordinary priority. So this module imports almost nothing.
+"""
+
+import posix
+
+from corolistener.cli.common import run_directory
+from corolistener.errors import ConfigError
+
+VERBS = ("run", "let-go")
+HELD = "held.json"
+"""Copied from effects/service/held, which is slow to import. The file exists from a daemon's start until it has left the
+cluster."""
+
+
+def restarting(words: list[str]) -> bool:
+    """Return whether this command line is the daemon or `let-go`, and an earlier daemon process has not left the cluster."""
+    config, verbs, rest = None, [], iter(words)
+    for word in rest:
+        if word == "--config":
+            config = next(rest, None)
+        elif word.startswith("--config="):
+            config = word.partition("=")[2]
+        elif not word.startswith("-"):
+            verbs.append(word)
+    if len(verbs) != 1 or verbs[0] not in VERBS:
+        return False
+    try:
+        directory = run_directory.run_directory(config)
+    except ConfigError:
+        directory = run_directory.RUN_DIRECTORY  # the daemon then starts with its last valid settings
+    return "\0" not in directory and posix.access(f"{directory}/{HELD}", posix.F_OK)
+
+
+def hurry(words: list[str]) -> None:
+    """Take real-time priority if the other nodes are waiting for this program. Hooks and other children do not inherit it."""
+    if restarting(words):
+        from corolistener.host import realtime
+
+        try:
+            realtime.enter()
+        except OSError:
+            pass  # the daemon tries again later, and logs the failure

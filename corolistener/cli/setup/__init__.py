@@ -1,0 +1,1 @@
+"""The commands that make a cluster and change its nodes, its corosync.conf and its key."""

@@ -1,0 +1,290 @@
+"""Show, compare, pull, push or revert corosync.conf; generate or rotate the shared key."""
+
+import argparse
+import base64
+import contextlib
+import getpass
+import json
+import shlex
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
+
+if TYPE_CHECKING:
+    from corolistener.effects.peer.pull import Pull, PullResult
+    from corolistener.host.corosync_conf import Version, Versions
+
+ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
+PUSHED = "pushed file"
+"""Placeholder for the file name in the daemon's errors about `config push`. The daemon gets only the file's content."""
+TOKEN_FILE = "read the token from a file that only its owner can read"
+TOKEN_MOST = 4096
+"""The maximum number of bytes to read for a token."""
+TEXT_MOST = 512 * 1024
+"""The maximum file size for `config push`, in bytes. The base64-encoded file must fit into one request to the daemon."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands of `config`."""
+    verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
+    show = verbs.add_parser("show", help="print corosync.conf, or a saved version of it")
+    show.add_argument("version", metavar="VERSION", nargs="?", type=_version)
+    diff = verbs.add_parser("diff", help="show the last change, all changes since VERSION, or what pushing FILE would change")
+    diff.add_argument("other", metavar="FILE|VERSION", nargs="?")
+    log = verbs.add_parser("log", help="list the versions saved on this node")
+    log.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    pull = verbs.add_parser("pull", help="fetch the newest file from the other nodes, before corosync starts")
+    pull.add_argument("--from", dest="source", metavar="ADDRESS", default="", help="ask only this node")
+    token = pull.add_mutually_exclusive_group()
+    token.add_argument(
+        "--token", default="", help="also fetch the key; give - to be prompted for the token from `corolistener node add`"
+    )
+    token.add_argument("--token-file", metavar="FILE", help=TOKEN_FILE)
+    pull.add_argument("--force", action="store_true", help="with --from: accept a file that is older or from another cluster")
+    pull.add_argument(
+        "--settings", action="store_true", help="with --from: replace the local settings with the other node's settings"
+    )
+    push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
+    push.add_argument("file", metavar="FILE", help="- reads stdin")
+    revert = verbs.add_parser("revert", help="restore a saved version on every node, under a new version number")
+    revert.add_argument("version", metavar="VERSION", type=_version)
+    keygen = verbs.add_parser("keygen", help="generate the shared key that authenticates nodes in `config pull`")
+    how = keygen.add_mutually_exclusive_group()
+    how.add_argument("--force", action="store_true", help="replace the current key, on this node only")
+    how.add_argument("--rotate", action="store_true", help="give all nodes a new key and new certificates while they run")
+    how.add_argument("--tls", action="store_true", help="generate this node's live migration certificates from the current key")
+
+
+def _version(text: str) -> int:
+    if not (text.isascii() and text.isdigit()):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a version: `corolistener config log` lists them")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return its exit status."""
+    actions = dict(zip(ACTIONS, (_show, _diff, _log, _pull, _push, _revert, _keygen), strict=True))
+    return actions[args.action](args)
+
+
+def _show(args: argparse.Namespace) -> int:
+    from corolistener.host.corosync_conf import Versions
+
+    versions = Versions(session.load(args.config).cluster.corosync_conf)
+    sys.stdout.buffer.write(versions.read() if args.version is None else versions.kept(args.version))
+    return 0
+
+
+def _diff(args: argparse.Namespace) -> int:
+    from corolistener.coroconf.successor import diff
+    from corolistener.host.corosync_conf import Versions
+
+    path = session.load(args.config).cluster.corosync_conf
+    versions, other = Versions(path), args.other
+    if other is None:
+        kept = [version for version in _listed(versions) if not version.current]
+        if not kept:
+            raise RequestRefused("nothing-kept", f"no earlier version of {path} is kept here")
+        other = str(kept[-1].id.version)
+    if other.isascii() and other.isdigit():
+        sides = (versions.kept(int(other)), _present(versions), f"{path}.{other}", path)
+    else:
+        sides = (_present(versions), _read(other), path, other)
+    text = diff(*sides)
+    print(text, end="\n" if text else "")
+    return 0
+
+
+def _present(versions: "Versions") -> bytes:
+    """Return the content of corosync.conf, or b"" if the file cannot be read. Prints an error if it is
+    unreadable or invalid."""
+    try:
+        versions.present()
+    except ConfigError as error:
+        _complain_of(error)
+    try:
+        return versions.read()
+    except ConfigError:
+        return b""
+
+
+def _listed(versions: "Versions") -> "list[Version]":
+    """Return the saved versions of corosync.conf and the current file.
+
+    If the current file is unusable, print an error and omit the file.
+    """
+    try:
+        versions.present()
+    except ConfigError as error:
+        _complain_of(error)
+        return versions.earlier()
+    return versions.log()
+
+
+def _complain_of(error: ConfigError) -> None:
+    complain(f"{error}; `corolistener config pull --from ADDRESS` fetches the file of another node")
+
+
+def _log(args: argparse.Namespace) -> int:
+    from corolistener.host.corosync_conf import Versions
+
+    here = Versions(session.load(args.config).cluster.corosync_conf)
+    versions, undone = _listed(here), _rolled_back(args, here)
+    if args.json:
+        keys = ("version", "sha256", "path", "modified", "current", "rolled_back")
+        rows = [(v.id.version, v.id.sha256, str(v.path), v.modified, v.current, undone.get(v.id.version)) for v in versions]
+        print(json.dumps([dict(zip(keys, row, strict=True)) for row in rows], indent=2))
+        return 0
+    for version in versions:
+        when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(version.modified))
+        mark = "  in use" if version.current else ""
+        if told := undone.get(version.id.version):
+            mark += f"  {render.rolled_back(told)}"
+        print(f"{version.id.version:>8}  {when}  {version.id.sha256[:8]}  {version.path}{mark}")
+    return 0
+
+
+def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
+    """Return the rollbacks of corosync.conf, keyed by the version that was rolled back.
+
+    Completed rollbacks are read from disk. A rollback in progress is read from the daemon's status.
+    """
+    found: dict[int, dict[str, Any]] = {
+        each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}
+        for each in versions.undone()
+    }
+    with contextlib.suppress(CorolistenerError), session.reader(args.config) as daemon:
+        if told := daemon.status().get("rolled_back"):
+            found[told["version"]] = told
+    return found
+
+
+def _pull(args: argparse.Namespace) -> int:
+    """Fetch corosync.conf from the other nodes, and return the exit status.
+
+    If no node answers, the status is 0, because the whole cluster may be booting. However, if --from names a node and that node
+    does not answer, the status is 1.
+    """
+    from corolistener.effects.keys.keys import AUTHKEY
+    from corolistener.effects.peer.pull import Pull, Pulled, pull
+    from corolistener.settings.schema import PATH
+
+    if (args.token or args.token_file or args.force or args.settings) and not args.source:
+        raise RequestRefused("bad-request", "--token, --force and --settings need --from, the node to ask")
+    token = join_token(args)
+    cluster = session.load(args.config).cluster
+    keys = (Path(cluster.key_file), AUTHKEY)
+    own = Path(args.config or PATH)
+    settings = own if args.settings or (args.source and not own.exists()) else None
+    wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
+    found = _given_way(wanted, pull(wanted))
+    if args.token not in ("", "-"):
+        complain("other users can see this token in the process list: give --token - or --token-file FILE")
+    _report_pull(found)
+    return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+
+
+def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
+    """Replace the local file if most nodes have other ring settings under the same version. Return the updated report."""
+    from corolistener.effects.config.outvoted import give_way
+    from corolistener.effects.peer.pull import Pulled
+    from corolistener.host.corosync_conf import Versions
+
+    if wanted.source or found.result is not Pulled.CURRENT or all(each.id == found.local for each in found.answers):
+        return found
+    versions = Versions(wanted.conf)
+    if (lost := give_way(wanted, versions)) is None:
+        return found
+    warning = f"nodes {', '.join(map(str, lost.nodes))} have other ring settings: the local file was moved to {lost.kept}"
+    return replace(found, result=Pulled.INSTALLED, chosen=versions.present().id, warnings=(warning,))
+
+
+def _report_pull(found: "PullResult") -> None:
+    """Print the failures, the warnings, the written files and the result of a pull."""
+    for address, why in found.failures:
+        complain(f"{address}: {why}")
+    for warning in found.warnings:
+        complain(warning)
+    for path in found.keys:
+        print(f"wrote {path}")
+    if found.settings is not None:
+        print(f"wrote {found.settings}, copied from node {found.answers[0].node}: adapt the values that differ on this machine")
+    print(render.pulled(found.result.value, found.local, found.chosen))
+
+
+def join_token(args: argparse.Namespace) -> str:
+    """Return the join token from `--token` or `--token-file`, or "" if neither is given. Raises ConfigError, RequestRefused."""
+    if args.token_file:
+        return _token_in(Path(args.token_file))
+    if args.token != "-":
+        return str(args.token)
+    try:
+        text = getpass.getpass("join token: ") if sys.stdin.isatty() else sys.stdin.readline(TOKEN_MOST)
+    except EOFError:  # Ctrl-D
+        text = ""
+    if not text.strip():
+        raise RequestRefused("bad-request", "there is no token on standard input")
+    return text.lstrip("\ufeff").strip()
+
+
+def _token_in(path: Path) -> str:
+    from corolistener.host import files, text_files
+
+    try:
+        data, look = files.read(path, TOKEN_MOST)
+    except OSError as error:
+        raise ConfigError(str(path), 0, error.strerror or str(error)) from None
+    if look.st_mode & 0o077:
+        mend = shlex.join(["chmod", "0600", str(path)])
+        raise ConfigError(str(path), 0, f"others may read this token (mode {look.st_mode & 0o7777:04o}): {mend}")
+    return text_files.decode(data, str(path), "replace").strip()
+
+
+def _push(args: argparse.Namespace) -> int:
+    text = base64.b64encode(_read(args.file)).decode()
+    try:
+        return _change(args, "config-push", {"text": text})
+    except RequestRefused as refused:
+        named = refused.why.startswith(f"{PUSHED}:") and args.file != "-"
+        raise RequestRefused(refused.code, args.file + refused.why.removeprefix(PUSHED) if named else refused.why) from None
+
+
+def _revert(args: argparse.Namespace) -> int:
+    return _change(args, "config-revert", {"version": args.version})
+
+
+def _change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -> int:
+    session.change(args.config, verb, arguments)
+    return 0
+
+
+def _keygen(args: argparse.Namespace) -> int:
+    from corolistener.cli.common import tls
+    from corolistener.cli.setup import rotate, steps
+    from corolistener.effects.keys.keys import keygen
+
+    if args.rotate:
+        return rotate.run(args)
+    if args.tls:
+        found = session.load(args.config)
+        if not tls.needed(found):
+            raise RequestRefused("no-vms", "the settings do not enable VM migration over TLS: set [vms] uri first")
+        tls.provide(found, steps.key_paths(found), steps.corosync_conf(args))
+        return 0
+    path = session.load(args.config).cluster.key_file
+    keygen(Path(path), args.force)
+    print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there")
+    return 0
+
+
+def _read(file: str) -> bytes:
+    """Read a file named on the command line, or stdin for "-". Raises ConfigError."""
+    from corolistener.host import text_files
+
+    return text_files.read(file, TEXT_MOST, "a corosync.conf")

@@ -1,0 +1,47 @@
+"""Convert a cman cluster.conf: print the equivalent corosync.conf and settings, and list what cannot be converted.
+
+It changes nothing and needs no daemon.
+"""
+
+import argparse
+import codecs
+import json
+
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.run_directory import PATH
+from corolistener.coroconf.cman import convert
+from corolistener.host import text_files
+from corolistener.wire.control.arguments import one_line
+
+BYTES_MOST = 1 << 22
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments FILE, --only, --json."""
+    parser.add_argument("file", metavar="FILE", help="usually /etc/cluster/cluster.conf; - is standard input")
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("--only", choices=("corosync", "settings"), help="print one file; the notes go to standard error")
+    form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
+    converted = convert(_read(args.file), args.file)
+    if args.json:
+        print(json.dumps(converted._asdict(), indent=2))
+    elif args.only:
+        print(getattr(converted, args.only), end="")
+        for note in converted.notes:
+            complain(one_line(note))
+    else:
+        print(f"# ---- /etc/corosync/corosync.conf\n{converted.corosync}")
+        print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}")
+        print("\n# ".join(["# ---- notes", *map(one_line, converted.notes)]))
+    return 0
+
+
+def _read(path: str) -> bytes | str:
+    """Return the file's text, or its bytes if only the XML declaration can tell their encoding."""
+    data = text_files.read(path, BYTES_MOST, "a cluster.conf")
+    marked = b"\0" in data[:4] or data.startswith(codecs.BOM_UTF8)  # editors do not update the declaration
+    return text_files.decode(data, path) if marked else data

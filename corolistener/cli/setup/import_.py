@@ -1,0 +1,163 @@
+"""Set up corolistener on the existing corosync cluster of this machine, and show how to set up the other nodes.
+
+corosync keeps running. Once corolistener runs on all nodes, one transaction updates corosync.conf on all of them.
+"""
+
+import argparse
+import base64
+import contextlib
+import socket
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.waiting import Seen
+from corolistener.cli.setup import steps
+from corolistener.client import ClientError
+from corolistener.coroconf.facts import Facts
+from corolistener.coroconf.imported import imported
+from corolistener.coroconf.tree import Document, parse
+from corolistener.effects.keys import keys
+from corolistener.errors import RequestRefused
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.local_node import node_here
+from corolistener.host.other_managers import addresses, rivals
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+
+PROXMOX = Path("/etc/pve/corosync.conf")
+"""Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""
+AGAIN = "run `corolistener import` again to continue"
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments --dry-run, --yes, --timeout."""
+    steps.arguments(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Set up corolistener on the existing corosync cluster, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
+    """
+    found = steps.settings(args)
+    conf = Path(found.cluster.corosync_conf)
+    facts, me = _cluster(conf)
+    steps.corosync_version()
+    _, changes = _imported(conf, me)
+    status = _status(args)
+    if status is None:
+        look_for_rivals()
+        _refuse_vms(found)
+    plan = [*(_plan(args, found) if status is None else ()), *_later(conf, facts, changes)]
+    if not steps.confirmed(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
+        return 0 if args.dry_run else 1
+    if status is None:
+        new = (steps.settings_file(args), Path(found.cluster.key_file))
+        steps.carry_out(args, lambda: _write(args), new, corosync=False)
+    return _finish(args, conf, me)
+
+
+def look_for_rivals() -> None:
+    """Raise RequestRefused if another program on this machine manages VMs. Warn about IP addresses that Pacemaker manages."""
+    for rival in rivals():
+        raise RequestRefused("other-manager", str(rival))
+    for address, resource in addresses().items():
+        mend = f"delete its resource {resource} before you make it the cloud IP"
+        complain(f"Pacemaker holds {address} and will keep it: {mend}")
+
+
+def arrived(status: dict[str, Any], others: bool) -> Seen:
+    """Report whether this node has joined.
+
+    Joining is complete when this node is a member. If `others` is set, at least one other node must be a member too.
+    """
+    members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
+    if me not in members or (others and len(members) < 2):
+        return Seen(f"corolistener runs on node {me}, but has not found the other nodes yet")
+    return Seen(f"corolistener runs on {len(members)} of {len(status['nodes'])} nodes", 0)
+
+
+def _cluster(conf: Path) -> tuple[Facts, NodeId]:
+    """Return the values from corosync.conf and the local node id. Raises RequestRefused if this machine is in no cluster."""
+    facts = steps.cluster_here(conf)
+    if facts is None:
+        raise RequestRefused("no-cluster", f"{conf} defines no cluster to import: `corolistener init` makes a new one")
+    me = node_here(facts.nodes)
+    if me is None:
+        raise RequestRefused("other-cluster", f"{conf}: no address of this machine is in the nodelist: correct the nodelist")
+    return facts, me
+
+
+def _imported(conf: Path, me: NodeId) -> tuple[Document, list[str]]:
+    return imported(parse(Versions(conf).read(), str(conf)), me, socket.gethostname())
+
+
+def _status(args: argparse.Namespace) -> dict[str, Any] | None:
+    """Return the status of the local daemon, or None if the daemon is not running."""
+    with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
+        return daemon.status()
+    return None
+
+
+def _refuse_vms(found: Settings) -> None:
+    """Raise RequestRefused if the settings enable VM management.
+
+    With VM management, the daemon would keep this node's VMs suspended until corolistener runs on a majority of the nodes.
+    """
+    if found.vms.uri is not None:
+        why = "[vms] uri is set, so VMs here would be suspended until corolistener runs on most nodes"
+        raise RequestRefused("vms", f"{found.path}: {why}: set it after the import, on all nodes, and restart corolistener")
+
+
+def _plan(args: argparse.Namespace, found: Settings) -> Sequence[str]:
+    path = steps.settings_file(args)
+    return [
+        f"keep {path}" if path.exists() else f"write {path}: defaults",
+        "keep the key" if steps.has_key(found) else f"make the key {found.cluster.key_file}",
+        *steps.start_plan(vms=False, corosync=False),
+    ]
+
+
+def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
+    """Return lines that tell the user how the import will change corosync.conf."""
+    if not changes:
+        return []
+    when = f"when corolistener runs on all {len(facts.nodes)} nodes, change {conf} on all of them in one transaction:"
+    return [when, *(f"  {change}" for change in changes)]
+
+
+def _write(args: argparse.Namespace) -> None:
+    steps.write_settings(args, steps.settings_text(steps.settings_file(args), {}))
+    found = steps.settings(args)
+    if not steps.has_key(found):
+        keys.keygen(Path(found.cluster.key_file))
+        print(f"wrote {found.cluster.key_file}")
+    keys.load_keys(steps.key_paths(found))  # fail now if the daemon would reject the key
+
+
+def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
+    """Wait until the daemon runs on all nodes, then update corosync.conf on all nodes."""
+    if status := steps.until(args, lambda seen: arrived(seen, others=False), AGAIN):
+        return status
+    seen = _status(args)
+    if seen is None or _everywhere(seen).status is None:
+        steps.tell_join(args)
+    if status := steps.until(args, _everywhere, AGAIN):
+        return status
+    document, changes = _imported(conf, me)  # the file may have changed while the other nodes joined
+    if changes:
+        session.change(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
+    if changes and PROXMOX.exists():
+        complain(f"Proxmox has a copy of this file: before the next `pvecm` command, copy {conf} to {PROXMOX}")
+    return 0
+
+
+def _everywhere(status: dict[str, Any]) -> Seen:
+    if absent := [str(node["id"]) for node in status["nodes"] if not node["member"]]:
+        return Seen(f"corolistener does not run yet on node{'s' if len(absent) > 1 else ''} {', '.join(absent)}")
+    if not status["quorate"] or status["master"] is None:
+        return Seen("corolistener runs on all nodes, and there is no master yet")
+    return Seen(f"corolistener runs on all {len(status['nodes'])} nodes; master is node {status['master']}", 0)

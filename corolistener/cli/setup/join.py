@@ -1,0 +1,195 @@
+"""Add this machine to the cluster that ADDRESS belongs to. Needs a token from `corolistener init` or `node add`."""
+
+import argparse
+import socket
+from dataclasses import replace
+from pathlib import Path
+
+from corolistener.cli.checks import ports
+from corolistener.cli.common import render
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.setup import config, import_, steps
+from corolistener.coroconf.facts import Facts
+from corolistener.effects.peer.pull import CLOSED, Newcomer, Pull, Pulled, PullResult, ask_removal, compare, pull
+from corolistener.effects.peer.pull_server import ADMIT_S
+from corolistener.errors import CorolistenerError, RequestRefused
+from corolistener.host import systemd
+from corolistener.host.local_node import node_here, own_addresses
+from corolistener.host.resolver import address_of, resolved
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+from corolistener.wire.pull import token_of
+
+ASK_S = ADMIT_S + 10
+"""Timeout of the join request in seconds. It includes time for queueing, because concurrent joins are processed one by one."""
+LISTED = "the member may have added this machine to the nodelist: to undo that, run `corolistener node remove {}` on the member"
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments ADDRESS, --token-file, --address, --dry-run, --yes and --timeout."""
+    parser.add_argument("source", metavar="ADDRESS", help="a ring address of a running cluster node")
+    parser.add_argument(
+        "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; default: prompt for it, or read it from stdin"
+    )
+    parser.add_argument("--address", metavar="A,...", default="", help="this node's ring addresses, one for each link")
+    steps.arguments(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Add this machine to the cluster, and return the exit status.
+
+    Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
+    """
+    found = steps.settings(args)
+    conf = Path(found.cluster.corosync_conf)
+    present = steps.cluster_here(conf)
+    if present is not None:
+        _require_same(args, conf, present)
+        return _again(args, present) if steps.set_up(args, found) else _follow(args, found)
+    newcomer = Newcomer(_ring(args.address), socket.gethostname(), steps.corosync_version())
+    plan = [
+        f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
+        f"write {conf}, {steps.settings_file(args)} and the key; existing files are backed up",
+        *(f"if the cluster manages VMs: {line}" for line in steps.vms_plan()),
+        *steps.start_plan(vms=False),
+    ]
+    if not steps.confirmed(args, plan):
+        return 0 if args.dry_run else 1
+    wanted, place = _wanted(args, found, newcomer), list[NodeId | None]()
+    try:
+        steps.carry_out(args, lambda: place.append(_fetch(wanted)), _replaced(wanted))
+    except BaseException as error:
+        if place and place[0] is not None:
+            _undo(wanted, place[0])
+        elif not isinstance(error, RequestRefused):  # the message of RequestRefused already tells the user what to do
+            complain(LISTED.format(socket.gethostname()))
+        raise
+    facts = steps.cluster_here(conf)
+    assert facts is not None, "the pull has installed corosync.conf"
+    return _wait(args, facts)
+
+
+def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
+    """Read the join token, and return the parameters for fetching the cluster's files. Raises ConfigError, RequestRefused."""
+    args.token = "" if args.token_file else "-"
+    token = config.join_token(args)
+    token_of(token)  # reject a malformed token before anything is changed
+    return Pull(
+        Path(found.cluster.corosync_conf),
+        steps.key_paths(found),
+        found.cluster.pull_port,
+        args.source,
+        token,
+        timeout_s=ASK_S,
+        settings=steps.settings_file(args),
+        newcomer=newcomer,
+    )
+
+
+def _undo(wanted: Pull, place: NodeId) -> None:
+    """Undo a failed join: ask the member at ADDRESS to remove this machine from the nodelist. `place` is its node id.
+
+    If the request fails, print the command that removes the node manually.
+    """
+    try:
+        ask_removal(wanted, place)
+        print(f"node {place} is removed from the nodelist again")
+    except CorolistenerError as error:
+        mend = f"run `join` again, or `corolistener node remove {place}` on a member"
+        complain(f"node {place} is still in the nodelist ({error}): {mend}")
+
+
+def _replaced(wanted: Pull) -> tuple[Path, ...]:
+    """Return the files that `_fetch` may write."""
+    assert wanted.settings is not None
+    return (wanted.conf, wanted.settings, *wanted.key_paths)
+
+
+def _follow(args: argparse.Namespace, found: Settings) -> int:
+    """Set up corolistener on a machine that is already in the corosync cluster, after `corolistener import` on another node."""
+    import_.look_for_rivals()
+    steps.corosync_version()
+    plan = [
+        f"fetch the key and the settings from {args.source}, and its corosync.conf if it differs; earlier files are kept",
+        *steps.start_plan(vms=False, corosync=False),
+    ]
+    if not steps.confirmed(args, plan):
+        return 0 if args.dry_run else 1
+    wanted = _wanted(args, found, None)
+    steps.carry_out(args, lambda: _fetch(wanted), _replaced(wanted), corosync=False)
+    return steps.until(args, lambda status: import_.arrived(status, others=True), steps.HINT)
+
+
+def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
+    """Raise RequestRefused unless the local nodelist contains both this machine and the member at ADDRESS."""
+    members = {address for node in present.nodes for address in node.addresses}
+    if node_here(present.nodes) is None or not resolved([args.source])[args.source] & _all(members):
+        raise steps.other_cluster(conf, present)
+
+
+def _again(args: argparse.Namespace, present: Facts) -> int:
+    """Handle a machine that already has the cluster's files: start the stopped units, and wait until the node is a member."""
+    print(f"this machine already has the files of cluster {present.cluster_name}: no file is changed")
+    if args.dry_run:
+        return 0
+    if systemd.systemd():
+        systemd.restart(only_start=True)
+    return _wait(args, present)
+
+
+def _all(names: set[str]) -> frozenset[object]:
+    return frozenset().union(*resolved(names).values())
+
+
+def _wait(args: argparse.Namespace, facts: Facts) -> int:
+    me = node_here(facts.nodes)
+    assert me is not None, "the file was installed for this node"
+    return steps.wait(args, facts.cluster_name, me, others=True, hopeless=lambda: _dropped(args, facts, me))
+
+
+def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
+    """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
+    found, node = steps.settings(args), facts.node(me)
+    wanted = Pull(Path(found.cluster.corosync_conf), steps.key_paths(found), found.cluster.pull_port, args.source)
+    asked = compare(replace(wanted, timeout_s=ports.PATIENCE_S))
+    if node is None or asked.chosen is None or asked.answers[0].here is not None:
+        return ""
+    mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"
+    return f"node {me} is no longer in the cluster's nodelist, perhaps because another node was lost while it joined: {mend}"
+
+
+def _ring(text: str) -> tuple[str, ...]:
+    """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
+    given, own = [each.strip() for each in text.split(",") if each.strip()], own_addresses()
+    for each in given:
+        if address_of(each) not in own:
+            raise RequestRefused("bad-address", f"--address: this machine does not have {each!r}")
+    return tuple(given)
+
+
+def _fetch(wanted: Pull) -> NodeId | None:
+    """Fetch the cluster's files, print the written paths, and return this node's id. Raises RequestRefused if no file
+    arrives."""
+    print(f"asking {wanted.source}", flush=True)
+    found = pull(wanted)
+    if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
+        raise RequestRefused("no-file", _why(wanted, found))
+    for warning in found.warnings:
+        complain(warning)
+    for path in (*found.keys, *([found.settings] if found.settings is not None else [])):
+        print(f"wrote {path}")
+    print(render.pulled(found.result.value, found.local, found.chosen))
+    return found.answers[0].here
+
+
+def _why(wanted: Pull, found: PullResult) -> str:
+    """Return a message that explains why corosync.conf could not be fetched, and what to do."""
+    if not found.failures:
+        return "; ".join(found.warnings)
+    why = found.failures[0][1].removeprefix("refused: ")
+    if found.failures[0][1] != why:
+        return f"{wanted.source} refuses: {why}"
+    mend = f"is corolistener running there, and is TCP port {wanted.port} open?"
+    if why == CLOSED and wanted.newcomer is not None:
+        mend = LISTED.format(wanted.newcomer.name)
+    return f"{wanted.source}: {why}; {mend}"

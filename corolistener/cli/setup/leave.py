@@ -1,0 +1,196 @@
+"""Take this node out of the cluster, unless a program connected to the daemon objects. The node's VMs are moved off first.
+
+Without --remove, the node stays in the nodelist, and rejoins when corosync and corolistener are started.
+"""
+
+import argparse
+import contextlib
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.checks import ring
+from corolistener.cli.common import render, session, vm_text, waiting
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
+from corolistener.cli.common.waiting import Seen
+from corolistener.cli.setup import steps
+from corolistener.client import Client, ClientError
+from corolistener.corosync.errors import CsError
+from corolistener.effects.keys import certificates
+from corolistener.effects.peer.pull import Pull, ask_removal
+from corolistener.effects.peer.pull_server import ADMIT_S
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import files, systemd
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+
+
+def arguments(parser: Parser) -> None:
+    """Add the options --remove, --forget, --force, --wait, --no-wait, --dry-run, --yes and --timeout."""
+    remove = parser.add_argument(
+        "--remove", action="store_true", help="remove this node from the nodelist, and disable its systemd units"
+    )
+    parser.add_argument(
+        "--forget",
+        action="store_true",
+        help="with --remove: also rename the cluster's files, so that this node can join another cluster",
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="leave even if a program votes no or the other nodes would lose quorum"
+    )
+    wait = parser.add_argument(
+        "--wait", action="store_true", default=True, help="wait until corosync has stopped (the default)"
+    )
+    at_once = parser.add_argument(
+        "--no-wait", dest="wait", action="store_false", help="return as soon as the local programs have voted yes"
+    )
+    exclude(parser, at_once, wait, remove)
+    steps.arguments(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Take this node out of the cluster, and return the exit status.
+
+    If the operation fails, this node stays in the cluster. Raises RequestRefused, ConfigError, EffectError, ClientError.
+    """
+    if args.forget and not args.remove:
+        complain("--forget needs --remove")
+        return EX_USAGE
+    found = steps.settings(args)
+    with session.reader(args.config) as daemon:
+        status = daemon.status()
+        me = NodeId(status["node"]["id"])
+        if not args.force and (why := objection(daemon, status)):
+            raise RequestRefused("needed", why)
+        unmanaged = [each["name"] for each in daemon.request("vms", {"most": 0})["unmanaged"] if each["node"] in (None, me)]
+    if not steps.confirmed(args, _plan(args, found, me, unmanaged)):
+        return 0 if args.dry_run else 1
+    if failed := _leave(args, found, me):
+        return failed
+    if args.remove and systemd.systemd():
+        for unit in systemd.UNITS:
+            systemd.disable(unit)
+    if args.forget:
+        put_aside(belongings(args, found))
+        for path in certificates.remove():
+            print(f"deleted {path}")
+    return 0
+
+
+def objection(daemon: Client, status: dict[str, Any]) -> str:
+    """Return the reason why this node must not leave the cluster now, or "" if it may leave.
+
+    Raises ClientError, RequestRefused.
+    """
+    me = status["node"]["id"]
+    if status["panic"]:
+        return f"{render.panic(status['panic'])}: no VM would be moved off"
+    if len(status["nodes"]) == 1:
+        return f"node {me} is the only node: to shut the cluster down, stop corolistener and corosync"
+    if not status["quorate"]:
+        return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` on a quorate node"
+    planned = daemon.request("plan", {"lose": [me]})
+    if not planned["quorate"]:
+        others = [each["id"] for each in status["nodes"] if each["id"] != me]
+        mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
+        return f"without this node, the others have no quorum: {mend}"
+    if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
+        return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {me}` says why"
+    return ""
+
+
+def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
+    """Return the paths of the cluster's files and directories on this machine."""
+    places = [
+        Path(found.cluster.corosync_conf),
+        steps.settings_file(args),
+        *steps.key_paths(found),
+        Path(found.paths.state),
+    ]
+    return [place for place in places if place.exists()]
+
+
+def put_aside(places: Sequence[Path]) -> None:
+    """Move files and directories aside by renaming them, and print their new names. Raises EffectError."""
+    suffix = time.strftime("left-%Y%m%d-%H%M%S")
+    for place in places:
+        kept = place.with_name(f"{place.name}.{suffix}")
+        try:
+            place.rename(kept)
+        except OSError as error:
+            raise EffectError("forget", files.words(error, place)) from None
+        print(f"kept {place} as {kept.name}")
+
+
+def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequence[str]) -> Sequence[str]:
+    lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
+    lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
+    lines += [f"leave {vm_text.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
+    lines.append("stop corolistener and corosync")
+    if args.remove:
+        lines.append(f"remove node {me} from the nodelist of all others")
+        lines += ["disable corosync and corolistener"] if systemd.systemd() else []
+    if args.forget:
+        lines.append(f"rename {', '.join(map(str, belongings(args, found)))}")
+        lines += ["delete the certificates for live migration, and close libvirt's TLS port"] if certificates.ours() else []
+    return lines
+
+
+def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
+    """Leave the ring and return the exit status. With --remove, also remove this node from the nodelist.
+
+    If that removal fails on a machine with systemd, corosync and corolistener are started again.
+    """
+    before = systemd.observe() if systemd.systemd() else None
+    later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
+    if not _shut_down(args):
+        complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")
+        return waiting.EX_NOT_YET
+    if not args.wait:
+        return 0
+    if before is not None:
+        systemd.leave()
+    if (status := waiting.until(args.timeout, lambda: _stopped(args), later)) or not args.remove:
+        return status
+    try:
+        conf, keys = Path(found.cluster.corosync_conf), steps.key_paths(found)
+        ask_removal(Pull(conf, keys, found.cluster.pull_port, timeout_s=ADMIT_S + 10), me)
+    except BaseException:
+        if before is not None:
+            systemd.resume(before)
+        again = "it is started again" if before is not None else "start corosync and corolistener again"
+        complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
+        raise
+    print(f"node {me} is removed from the cluster")
+    return 0
+
+
+def _shut_down(args: argparse.Namespace) -> bool:
+    """Ask the daemon for an orderly shutdown.
+
+    Return True on success, False on a timeout. Raises RequestRefused, ClientError.
+    """
+    wanted = {"removed": args.remove, "forced": args.force, "drain": True, "wait": args.wait}
+    ends = time.monotonic() + args.timeout
+    with session.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
+        try:
+            answer = daemon.request("leave", wanted, render.Progress())
+        except ClientError:
+            if time.monotonic() < ends:
+                raise
+            return False
+    for veto in answer["overruled"]:
+        print(f"overruled: {veto['name'] or 'a program'} (pid {veto['pid']}): {veto['reason']}")
+    return True
+
+
+def _stopped(args: argparse.Namespace) -> Seen:
+    """Check whether corolistener and corosync have exited on this node."""
+    with contextlib.suppress(ClientError), session.reader(args.config):
+        return Seen("corolistener is shutting down")
+    try:
+        ring.ask()
+    except CsError:
+        return Seen("corolistener and corosync have ended", 0)
+    return Seen("corosync is shutting down")

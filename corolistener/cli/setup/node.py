@@ -1,0 +1,187 @@
+"""List, add, edit or remove nodes of the cluster. A change updates nodelist and expected_votes on all nodes together."""
+
+import argparse
+import ipaddress
+import json
+from typing import Any
+
+from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain
+from corolistener.errors import CorolistenerError, RequestRefused
+
+ACTIONS = ("list", "add", "edit", "remove")
+PRIORITY_MOST, NODEID_MOST = 2**31 - 1, 2**32 - 1
+LISTED = ("id", "name", "address", "priority", "replication")
+"""The columns of `node list` that come from corosync.conf. The other columns come from the daemon."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands of `node`."""
+    verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
+    listed = verbs.add_parser("list", help="list the nodes, their memory, and whether they accept VMs")
+    listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    add = verbs.add_parser("add", help="add nodes in one transaction, and print the join command for them")
+    words = "the ring address of each node; with several links, one address per link: A,B"
+    add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_addresses, help=words)
+    add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
+    add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
+    _facts(add)
+    edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
+    edit.add_argument("node", metavar="NODE", help="id or name")
+    _facts(edit)
+    remove = verbs.add_parser("remove", help="remove a node from the nodelist; it must not be a current member")
+    remove.add_argument("node", metavar="NODE", help="id or name")
+
+
+def _facts(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--name")
+    parser.add_argument("--priority", type=_priority, metavar="N", help="the member with the highest priority is master")
+    parser.add_argument("--replication", choices=("on", "off"), help="whether the node has a database replica")
+
+
+def _addresses(text: str) -> str:
+    """Validate and normalize the comma-separated IP addresses of one node."""
+    return ",".join(_address(each.strip()) for each in text.split(","))
+
+
+def _address(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text))
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"expected an IPv4 or IPv6 address, found {text!r}") from None
+
+
+def _whole(text: str, least: int, most: int) -> int:
+    if not (text.isascii() and text.isdigit()) or not least <= int(text) <= most:
+        raise argparse.ArgumentTypeError(f"expected a whole number from {least} to {most}, found {text!r}")
+    return int(text)
+
+
+def _id(text: str) -> int:
+    return _whole(text, 1, NODEID_MOST)
+
+
+def _priority(text: str) -> int:
+    return _whole(text, 0, PRIORITY_MOST)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return its exit status."""
+    return dict(zip(ACTIONS, (_list, _add, _edit, _remove), strict=True))[args.action](args)
+
+
+def _list(args: argparse.Namespace) -> int:
+    from corolistener.host.corosync_conf import Versions
+
+    cluster, _ = Versions(session.load(args.config).cluster.corosync_conf).load()
+    listed = {int(node.id): {key: getattr(node, key) for key in LISTED} for node in cluster.nodes}
+    carriers = _carriers(args.config)
+    nodes = [{**dict.fromkeys(LISTED), **carriers.get(node, {}), **listed.get(node, {})} for node in {**listed, **carriers}]
+    if args.json:
+        print(json.dumps(nodes, indent=2))
+    else:
+        print("\n".join(render.table([(*LISTED, "memory", "free", "VMs", "gets VMs"), *map(_row, nodes)])))
+    return 0
+
+
+def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
+    """Return each node's VM capacity and whether it accepts VMs, by node id; {} if the daemon does not answer.
+
+    The result includes nodes that were removed from the nodelist but may still have VMs.
+    """
+    try:
+        with session.reader(config) as daemon:
+            session.tell_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
+            return {each["id"]: each for each in daemon.request("vms", {"most": 0})["nodes"]}
+    except CorolistenerError as error:
+        complain(f"{error}; showing only the data from corosync.conf")
+        return {}
+
+
+def _row(node: dict[str, Any]) -> tuple[str, ...]:
+    priority = "-" if node["priority"] is None else str(node["priority"])
+    replication = {True: "on", False: "off", None: "-"}[node["replication"]]
+    facts = (str(node["id"]), node["name"] or "-", node["address"] or "-", priority, replication)
+    if "takes" not in node:  # the daemon does not answer, or does not know this node
+        return (*facts, "-", "-", "-", "-")
+    vms = str(node["vms"]) if node["limit"] is None else f"{node['vms']} of {node['limit']}"
+    takes = "yes" if node["takes"] else f"no: {render.word(render.CLOSED, node['why'])}"
+    return (*facts, vm_text.memory(node["memory_mib"]), vm_text.memory(node["free_mib"]), vms, takes)
+
+
+def _given(args: argparse.Namespace) -> dict[str, Any]:
+    names = ("id", "name", "priority", "replication")
+    return {name: getattr(args, name) for name in names if getattr(args, name, None) is not None}
+
+
+def _add(args: argparse.Namespace) -> int:
+    addresses, given = [*args.addresses, *filter(None, [args.address])], _given(args)
+    if mistake := _mistake(addresses, given):
+        complain(mistake)
+        return EX_USAGE
+    waiting = _waiting(args.config, addresses)
+    if new := [each for each in addresses if each not in waiting]:
+        which = {"address": new[0]} if len(new) == 1 else {"addresses": new}
+        answer = session.change(args.config, "node-add", {**which, **given})
+        waiting |= dict(zip(new, answer.get("ids") or [answer.get("id")], strict=True))
+    _tell_next(args, [(waiting[each], each) for each in addresses])
+    return 0
+
+
+def _mistake(addresses: list[str], given: dict[str, Any]) -> str:
+    """Return what is wrong with the arguments of `node add`, or ""."""
+    if not addresses:
+        return "the following arguments are required: ADDRESS"
+    if twice := next((each for each in addresses if addresses.count(each) > 1), None):
+        return f"{twice} is given twice"
+    single = [f"--{name}" for name in ("id", "name") if name in given]
+    if single and len(addresses) > 1:
+        verb = "is" if len(single) == 1 else "are"
+        return f"{' and '.join(single)} {verb} for one node, not for {len(addresses)}: add that node alone"
+    return ""
+
+
+def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:
+    """Return {address: node id} for the given nodes that are already in the nodelist but not in the ring.
+
+    Such nodes are not added again. They only need a new join token.
+    """
+    with session.reader(config) as daemon:
+        absent = {node["ip"]: node["id"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
+    return {each: absent[first] for each in addresses if (first := each.partition(",")[0]) in absent}
+
+
+def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
+    """Print the join command, and a separate join token for each node. `nodes` is a list of (id, address) pairs."""
+    what = f"node {nodes[0][0]} is" if len(nodes) == 1 else f"nodes {vm_text.enumerated([str(node) for node, _ in nodes])} are"
+    print(f"{what} in the nodelist. On {'the' if len(nodes) == 1 else 'each'} new machine, as root:")
+    try:
+        answers = [session.request(args.config, "join-token", {}) for _ in nodes]
+    except RequestRefused as error:
+        complain(f"no token: {error}; copy the key to the new machine first")
+        print("  corolistener config pull --from ADDRESS-OF-A-MEMBER")
+        print("  systemctl enable --now corosync corolistener")
+        return
+    print(f"  {render.join_command(answers[0]['from'])}")
+    if len(nodes) == 1:
+        print(f"It asks for this token, which works once, within an hour: {answers[0]['token']}")
+        return
+    print("It asks for a token, which works once, within an hour:")
+    for (_, address), answer in zip(nodes, answers, strict=True):
+        print(f"  on {address}: {answer['token']}")
+
+
+def _edit(args: argparse.Namespace) -> int:
+    changes = _given(args)
+    if not changes:
+        raise RequestRefused("bad-request", "nothing to change: give --name, --priority or --replication")
+    return _change(args, "node-edit", changes)
+
+
+def _remove(args: argparse.Namespace) -> int:
+    return _change(args, "node-remove", {})
+
+
+def _change(args: argparse.Namespace, verb: str, changes: dict[str, Any]) -> int:
+    session.change(args.config, verb, {"id": session.node_id(args.config, args.node), **changes})
+    return 0

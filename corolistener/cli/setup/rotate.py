@@ -1,0 +1,122 @@
+"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (docs/decisions/0033)."""
+
+import argparse
+import base64
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import complain
+from corolistener.cli.setup import steps
+from corolistener.coroconf import rekey
+from corolistener.coroconf.facts import NodeFacts, read_facts
+from corolistener.coroconf.tree import Document
+from corolistener.effects.keys import keys
+from corolistener.effects.keys.rotation import AGAIN, KEYFILE, ring_key
+from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.peer.pull_server import ADMIT_S
+from corolistener.errors import RequestRefused
+from corolistener.wire.pull import Rotation, Step
+
+MARGIN_S = 2.0
+"""Extra seconds to wait after the period in which a change can be rolled back.
+
+A rollback that starts at the end of that period needs this time to rewrite corosync.conf.
+"""
+
+
+def run(args: argparse.Namespace) -> int:
+    """Rotate the shared key, or resume an interrupted rotation. Return the exit status.
+
+    Raises RequestRefused, ConfigError, ClientError.
+    """
+    found, document = steps.settings(args), steps.corosync_conf(args)
+    paths = steps.key_paths(found)
+    new = keys.successors(paths)
+    _require_usual_place(document)
+    _require_all(args)
+    wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
+    # The node with the lowest id stores the new key first, and deletes its rotation state last. This node can therefore
+    # reject a concurrent rotation, and can always resume an interrupted rotation.
+    nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
+
+    def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
+        for node in order:
+            _tell(node, replace(wanted, rotation=Rotation(step, new)))
+        print(done, flush=True)
+
+    everywhere(Step.CHECK, nodes, "continuing the last rotation" if keys.rotating(paths) else "all nodes can take a new key")
+    try:
+        everywhere(Step.OFFER, nodes, "all nodes accept the old key and the new one")
+        _point_ring(args, keys.next_of(keys.AUTHKEY))
+        everywhere(Step.SWITCH, nodes, "all nodes use the new key")
+        _point_ring(args, None)
+        everywhere(Step.RETIRE, nodes[::-1], "no node accepts the old key, or certificates that were made from it")
+    except BaseException:
+        complain(f"the rotation is not finished, and both keys are valid: {AGAIN} continues it")
+        raise
+    _restore_miss_count(args, document)
+    return 0
+
+
+def _require_usual_place(document: Document) -> None:
+    """Raise RequestRefused if corosync.conf specifies an inline key or a custom key file. A rotation cannot replace such
+    keys."""
+    if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
+        mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push`"
+        raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
+
+
+def _require_all(args: argparse.Namespace) -> None:
+    """Raise RequestRefused unless all nodes are members. A node that missed the new key could never rejoin."""
+    with session.reader(args.config) as daemon:
+        absent = [node["id"] for node in daemon.status()["nodes"] if not node["member"]]
+    if absent:
+        mend = f"`systemctl restart corosync` there, or `corolistener node remove {absent[0]}`"
+        raise RequestRefused("absent", f"node {absent[0]} is not a member, and a new key would lock it out: {mend}")
+
+
+def _tell(node: NodeFacts, wanted: Pull) -> None:
+    """Ask a node to perform one step of the key rotation. Tries each of the node's addresses. Raises RequestRefused."""
+    reasons = list[str]()
+    for address in node.addresses:
+        found = compare(replace(wanted, source=address))
+        if found.answers:
+            return
+        reasons += [f"{where}: {why}" for where, why in found.failures]
+    raise RequestRefused("rotation", f"node {node.nodeid}: {'; '.join(reasons)}")
+
+
+def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
+    """Make corosync on all nodes read its key from `keyfile` (None: the default file).
+
+    Blocks until this change can no longer be rolled back.
+    """
+    document = steps.corosync_conf(args)
+    if ring_key(document) is None:
+        return
+    wait_s = _push(args, rekey.with_totem(document, KEYFILE, str(keyfile) if keyfile else None)) / 1000 + MARGIN_S
+    print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, until the rollback window has passed", flush=True)
+    time.sleep(wait_s)
+    _require_all(args)
+
+
+def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
+    """Reset totem.miss_count_const to its value in the original corosync.conf (`before`).
+
+    The master lowers this value while the key is being changed (coroconf/rekey).
+    """
+    document, value = steps.corosync_conf(args), before.get(rekey.MISS_COUNT)
+    if document.get(rekey.MISS_COUNT) != value:
+        _push(args, rekey.with_totem(document, rekey.MISS_COUNT, value))
+
+
+def _push(args: argparse.Namespace, document: Document) -> int:
+    """Apply `document` as the new corosync.conf on all nodes. Return how long the change can be rolled back, in ms.
+
+    The time is 0 if the change cannot break the ring.
+    """
+    answer = session.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
+    return int(answer.get("probation_ms", 0))

@@ -1,0 +1,372 @@
+"""Setup steps shared by `init`, `join` and `import`.
+
+The steps detect an existing cluster, start the systemd units, roll back a failed attempt, and wait for the result.
+"""
+
+import argparse
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.checks import check, ownership, ports
+from corolistener.cli.checks.findings import ERROR, WARNING
+from corolistener.cli.common import render, session, tls, waiting
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.waiting import Seen
+from corolistener.cli.hooks import hooks
+from corolistener.client import ClientError
+from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.first import is_distributions
+from corolistener.coroconf.tree import Document, parse
+from corolistener.effects.config import corosync_check
+from corolistener.effects.keys import certificates, keys
+from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
+from corolistener.host import files, systemd
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.undo import restorer
+from corolistener.settings import schema as settings_module
+from corolistener.settings.schema import PATH, Settings, shipped
+
+PLACES = {
+    "conf/corolistener.service": "systemd/system/corolistener.service",
+    "conf/corosync.service.d/corolistener.conf": "systemd/system/corosync.service.d/corolistener.conf",
+    "conf/logrotate": "logrotate.d/corolistener",
+    "conf/tmpfiles.conf": "tmpfiles.d/corolistener.conf",
+}
+"""Maps each shipped file to its installation path, relative to /etc. The files are installed only if systemd is running."""
+PACKAGED = "/usr/lib"
+"""The directory in which the Debian package installs the shipped files.
+
+A file that exists there is not copied to /etc, because the copy would hide the updated file after a package upgrade.
+"""
+UNTOUCHED = "corosync keeps running"
+HINT = "`corolistener status` and `corolistener check` show details"
+VERSION_S = 30.0
+JOINING = 16
+"""The number of nodes that can join with the same join token."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments --dry-run, --yes, --timeout."""
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    parser.add_argument("--yes", action="store_true", help="ask no questions: use the defaults")
+    waiting.limit(parser)
+
+
+def settings_file(args: argparse.Namespace) -> Path:
+    """Return the path of the settings file. The file may not exist yet."""
+    return Path(args.config or PATH)
+
+
+def settings(args: argparse.Namespace) -> Settings:
+    """Return the settings of this machine, or the defaults if there is no file yet. Raises ConfigError."""
+    return settings_module.load(str(path)) if (path := settings_file(args)).exists() else Settings()
+
+
+def settings_text(path: Path, values: Mapping[tuple[str, str], Any]) -> bytes | None:
+    """Return the content of a new settings file, or None if a file already exists at `path`.
+
+    `values` maps (table, key) to the value to set. Raises RequestRefused if the existing file has different values.
+    """
+    text = _with_values(Path(shipped("conf/corolistener.toml")).read_text(encoding="utf-8"), values).encode()
+    if not path.exists():
+        return text
+    if values and (path.stat().st_size != len(text) or path.read_bytes() != text):
+        options = ", ".join(f"[{table}] {key}" for table, key in values)
+        raise RequestRefused("exists", f"{path} already exists and is not overwritten: set {options} there, or move it away")
+    return None
+
+
+def _with_values(text: str, values: Mapping[tuple[str, str], Any]) -> str:
+    """Fill `values` into the settings template `text`, replacing the commented-out `#key = ...` lines."""
+    for (table, key), value in values.items():
+        pattern = re.compile(rf"(^\[{table}\]\n(?:(?!\[).*\n)*?)#{key} = .*$", re.MULTILINE)
+        line = f"{key} = {json.dumps(value, ensure_ascii=False)}"
+        text, done = pattern.subn(lambda found, line=line: found[1] + line, text, count=1)  # type: ignore[misc]
+        if not done:
+            raise ConfigError("conf/corolistener.toml", 0, f"it has no line #{key} in [{table}]")
+    return text
+
+
+def write_settings(args: argparse.Namespace, text: bytes | None) -> None:
+    """Write a new settings file, unless `text` is None. Raises EffectError, or ConfigError if a value is not valid."""
+    path = settings_file(args)
+    if text is not None:
+        try:
+            path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+            files.put(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"), replace=False)
+        except OSError as error:
+            raise EffectError("settings", files.words(error, path)) from None
+        print(f"wrote {path}")
+    settings(args)
+
+
+def key_paths(found: Settings) -> tuple[Path, Path]:
+    """Return the possible paths of the shared key. The path of corosync's own key is last."""
+    return Path(found.cluster.key_file), keys.AUTHKEY
+
+
+def has_key(found: Settings) -> bool:
+    """Return whether this machine has a shared key file."""
+    return any(path.exists() for path in key_paths(found))
+
+
+def set_up(args: argparse.Namespace, found: Settings) -> bool:
+    """Return whether this machine has both a settings file and a shared key. corolistener needs both, besides corosync.conf."""
+    return settings_file(args).exists() and has_key(found)
+
+
+def cluster_here(conf: Path) -> Facts | None:
+    """Read the local corosync.conf. Return None if it is missing or is the distribution's sample file. Raises ConfigError."""
+    try:
+        facts = read_facts(parse(Versions(conf).read(), str(conf)))
+    except MissingError:
+        return None
+    except ConfigError as error:
+        mend = "correct it, or move it away if this machine is not in a cluster"
+        raise ConfigError(error.path, error.line, f"{error.why}; {mend}", error.text) from None
+    return None if is_distributions(facts) else facts
+
+
+def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
+    """Return the error to raise if this machine already belongs to another cluster."""
+    why = f"{conf} belongs to cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
+    mend = "`corolistener leave --remove --forget` takes this machine out of it"
+    return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
+
+
+def corosync_version() -> str:
+    """Return the version of the installed corosync. Raises RequestRefused if it is missing or too old."""
+    try:
+        version = corosync_check.version(VERSION_S)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
+    if version is None:
+        raise RequestRefused("no-corosync", "corosync is not installed: apt-get install corosync")
+    shown = ".".join(map(str, version))
+    if version < corosync_check.LEAST:
+        raise RequestRefused(
+            "old-corosync", f"corosync {shown} is too old: install {'.'.join(map(str, corosync_check.LEAST))} or newer"
+        )
+    return shown
+
+
+def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
+    """Print the plan, and return whether to continue. Prompts for confirmation on a terminal, unless --yes is given."""
+    print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
+    if args.dry_run or args.yes or not terminal():
+        return not args.dry_run
+    return prompt("Continue? [Y/n] ").lower() in ("", "y", "yes")
+
+
+def prompt(question: str) -> str:
+    """Return the user's answer. Raises RequestRefused if the user types Ctrl-D."""
+    try:
+        return input(question).strip()
+    except EOFError:
+        print()
+        raise RequestRefused("cancelled", "cancelled; nothing was changed") from None
+
+
+def terminal() -> bool:
+    """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
+    return sys.stdin.isatty() and sys.stdout.isatty()
+
+
+def vms_plan() -> list[str]:
+    """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
+    return [
+        f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
+        f"write dynamic_ownership = 0 into {ownership.QEMU_CONF} if VMs share files; {ownership.OWNER}",
+        f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
+    ]
+
+
+def start_plan(vms: bool, corosync: bool = True) -> list[str]:
+    """Return lines that tell the user how the setup (`carry_out`) will install and start the services.
+
+    - `vms`: True if this machine has VMs to manage.
+    - `corosync`: True if corosync will be restarted along with the daemon.
+    """
+    lines = vms_plan() if vms else []
+    if not systemd.systemd():
+        what = "corosync and corolistener" if corosync else "corolistener"
+        return [*lines, f"wait until you have started {what}: systemd does not run here"]
+    if missing := [str(place) for place in unpackaged() if not place.exists()]:
+        lines.append(f"write {', '.join(missing)}")
+    return [
+        *lines,
+        "enable and restart corosync and corolistener" if corosync else f"enable and start corolistener; {UNTOUCHED}",
+    ]
+
+
+def unpackaged() -> dict[Path, Path]:
+    """Return the shipped files that were not installed by the Debian package, keyed by their target path in /etc."""
+    return {Path("/etc", place): Path(shipped(name)) for name, place in PLACES.items() if not Path(PACKAGED, place).exists()}
+
+
+def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: Iterable[Path], corosync: bool = True) -> None:
+    """Set up this machine: call `steps`, install libvirt's hook, the certificates and the units, and restart the daemon.
+
+    - `steps`: a function that writes the configuration files.
+    - `replaced`: the files that `steps` may write.
+    - `corosync`: True to restart corosync too.
+
+    If anything fails, the previous state is restored, and the exception is re-raised.
+    """
+    which = systemd.UNITS if corosync else systemd.DAEMON
+    shipped_files = unpackaged() if systemd.systemd() else {}
+    restorers, before, opened = [restorer(path) for path in (*replaced, *_own_files(shipped_files))], None, False
+    try:
+        steps()
+        found = settings(args)
+        if corosync:
+            ports.refuse_taken(found, corosync_conf(args))
+        new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
+        new_setting = ownership.turn_off(found)
+        opened = tls.provide(found, key_paths(found), corosync_conf(args))
+        if systemd.systemd():
+            for line in systemd.install(shipped_files):
+                print(line)
+            before = systemd.observe(which)
+            print("restarting corosync and corolistener" if corosync else f"starting corolistener; {UNTOUCHED}", flush=True)
+            _restart(Path(found.cluster.corosync_conf), which)
+    except BaseException:
+        _roll_back(restorers, which, before, opened)
+        complain("setup failed and was rolled back: this machine is as it was before")
+        raise
+    if systemd.systemd() and found.vms.uri is not None:
+        _after_vms((new_hook or new_setting) and not opened)
+
+
+def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
+    """Return the files that the setup may write besides the configuration: libvirt's files, units and certificates."""
+    certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
+    return [Path(hooks.DIRECTORY, hooks.PLACE), Path(ownership.QEMU_CONF), *shipped_files, *certificate_files]
+
+
+def _roll_back(
+    restorers: Iterable[Callable[[], None]], which: Sequence[str], before: systemd.Before | None, opened: bool
+) -> None:
+    """Undo a failed setup.
+
+    - `before`: the state of the systemd units before the restart, or None if no unit was restarted.
+    - `opened`: True if the setup has opened libvirt's TLS port.
+    """
+    if before is not None:
+        systemd.withdraw(before, which)
+    if opened:
+        certificates.stop_listening()
+    for restore in restorers:
+        restore()
+    if before is not None:
+        systemd.resume(before)
+
+
+def _restart(conf: Path, which: Sequence[str]) -> None:
+    try:
+        systemd.restart(which)
+    except EffectError as error:
+        if systemd.UNITS[0] in error.action and (why := corosync_check.objection(conf.read_bytes())):
+            raise EffectError(error.action, f"corosync does not start with {conf}: {why}") from None
+        raise
+
+
+def _after_vms(changed: bool) -> None:
+    if changed:
+        systemd.restart_running("libvirtd", "virtqemud")
+        print("restarted libvirt, so that it finds its hook and settings; VMs keep running")
+    if systemd.disable("libvirt-guests"):
+        print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")
+
+
+def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
+    """Wait until node `me` is a member of the cluster, then print the findings of `check`. Return the exit status.
+
+    - `others`: True to also wait until another node is a member.
+    - `hopeless`: a function that returns a reason to give up, or "" to keep waiting.
+    """
+
+    def judge(status: dict[str, Any]) -> Seen:
+        seen = judged(status, cluster, me, others)
+        if seen.status is not None:
+            return seen
+        if not status["quorate"] and (why := hopeless()):
+            return Seen(why, 1)
+        return Seen(seen.line + _silent_ring(args))
+
+    if status := until(args, judge, HINT):
+        return status
+    # Findings do not change the exit status: the node runs, and some findings disappear when the other nodes have joined.
+    wrong = [f"  {each}" for each in check.findings(args.config) if each.level in (WARNING, ERROR)]
+    print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
+    return 0
+
+
+def _silent_ring(args: argparse.Namespace) -> str:
+    """Return the unreachable corosync ports as text for the progress line, or "" if all ports answer."""
+    document = corosync_conf(args)
+    silent = ports.silent_ring(document, read_facts(document)).values()
+    return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
+
+
+def corosync_conf(args: argparse.Namespace) -> Document:
+    """Return this machine's corosync.conf. Raises ConfigError."""
+    conf = settings(args).cluster.corosync_conf
+    return parse(Versions(conf).read(), conf)
+
+
+def until(args: argparse.Namespace, judge: Callable[[dict[str, Any]], Seen], hint: str) -> int:
+    """Poll the daemon's status until `judge` returns an exit status, and return that value.
+
+    The daemon does not need to be running yet.
+    """
+    return waiting.until(args.timeout, lambda: _look(args.config, judge), hint)
+
+
+def _look(config: str | None, judge: Callable[[dict[str, Any]], Seen]) -> Seen:
+    try:
+        with session.reader(config) as daemon:
+            return judge(daemon.status())
+    except ClientError:
+        return Seen(f"corolistener does not run yet{_by_hand('start corosync if it is stopped')}")
+    except CorolistenerError as error:
+        return Seen(str(error), 1)
+
+
+def _by_hand(first: str) -> str:
+    """Return the instructions for starting the daemon manually, or "" on a machine with systemd."""
+    return "" if systemd.systemd() else f": {first}, then `corolistener run`, because systemd does not run here"
+
+
+def tell_join(args: argparse.Namespace) -> None:
+    """Print the `join` command to run on the other nodes, and a new join token. Raises ClientError, RequestRefused."""
+    answer = session.request(args.config, "join-token", {"adds": JOINING})
+    open_ports = ports.table(settings(args), corosync_conf(args))
+    print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
+    print("On each other node, as root:")
+    print(f"  {render.join_command(answer['from'])}")
+    print(f"It asks for this token, which up to {JOINING} nodes may use within an hour: {answer['token']}", flush=True)
+
+
+def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
+    """Return this node's startup progress, derived from the daemon's status."""
+    if (status["cluster"], status["node"]["id"]) != (cluster, me):
+        return Seen(f"corosync and corolistener still run with an earlier corosync.conf{_by_hand('restart corosync')}")
+    members = [node["id"] for node in status["nodes"] if node["member"]]
+    if not status["quorate"] or me not in members or (others and len(members) < 2):
+        return Seen(f"node {me} is running, but has no quorum yet")
+    if status["master"] is None or (status["master"] == me and not status["acting"]):
+        return Seen(f"node {me} is a member, and there is no master yet")
+    if different := [each for each in status["differences"] if each["setting"] != "version"]:
+        each = different[0]
+        return Seen(
+            f"this node is a member, but {each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here"
+        )
+    equal, noun = (" with equal settings", "nodes") if len(members) > 1 else ("", "node")
+    shown = f"{noun} {', '.join(map(str, members))}"
+    return Seen(f"node {me} is a member of cluster {cluster}{equal}: {shown}; master is node {status['master']}", 0)

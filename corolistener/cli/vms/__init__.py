@@ -1,0 +1,1 @@
+"""The commands about VMs: their state and moves, maintenance, fencing and panic."""

@@ -1,0 +1,33 @@
+"""Move all VMs off a node by live migration. The node gets no VMs until `corolistener maintenance NODE off`."""
+
+import argparse
+
+from corolistener.cli.common import session, vm_text, waiting
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.vms import progress
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments NODE, --dry-run, --wait."""
+    parser.add_argument("node", metavar="NODE", help="id or name of a member")
+    dry = parser.add_argument("--dry-run", action="store_true", help="show where its VMs would go, and change nothing")
+    waiting.arguments(parser, dry)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Drain the node, and return 0 once all its VMs have moved, except VMs that are switched off.
+
+    With --dry-run, return 1 if a VM cannot move.
+    """
+    node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
+    name = vm_text.called(names, node)
+    with session.reader(args.config) as daemon:
+        if args.dry_run:
+            session.tell_panic(daemon.status())
+            planned = daemon.request("plan", {"drain": node})
+            print("\n".join(vm_text.plan(planned, names, f"if {name} were drained")))
+            return 1 if planned["owed"] or planned["frozen"] else 0
+        total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
+    session.request(args.config, "maintenance", {"node": node, "on": True, "drain": True})
+    print(f"{name} no longer accepts VMs, and its VMs are being moved off", flush=True)
+    return waiting.wait(args, progress.Draining(node, names, total), f"`corolistener vm list --node {node}` shows details")

@@ -1,0 +1,94 @@
+"""Switch off a lost node, test its fence agents, or confirm that it runs no VM. After a wrong confirmation, a VM can run on two
+nodes at once."""
+
+import argparse
+
+from corolistener.cli.common import render, session, waiting
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.waiting import Seen
+from corolistener.client import Client
+from corolistener.ids import NodeId
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments NODE, --confirm, --test."""
+    one = parser.add_mutually_exclusive_group(required=True)
+    one.add_argument("node", metavar="NODE", nargs="?", help="id or name of the lost node to switch off with its fence agents")
+    confirm = one.add_argument(
+        "--confirm", metavar="NODE", help="confirm that this node is off or runs no VM; check that first"
+    )
+    test = one.add_argument(
+        "--test", metavar="NODE", help="query this node's power state through its fence agents; change nothing"
+    )
+    waiting.arguments(parser, confirm, test)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Fence a node, confirm that it is off, or test its fence agents. Return the exit status (1 if an agent fails the test).
+
+    Raises RequestRefused if the node is unknown, or if you try to fence or confirm a node that is still in the cluster.
+    """
+    if args.confirm is not None:
+        return _confirm(args, session.node_id(args.config, args.confirm, lost=True))
+    if args.test is not None:
+        return _test(args.config, args.test)
+    return _fence(args, session.node_id(args.config, args.node, lost=True))
+
+
+def _confirm(args: argparse.Namespace, node: int) -> int:
+    answer = session.request(args.config, "fence-confirm", {"node": node})
+    if answer["in_force"]:
+        print(f"node {node} is confirmed to run no VMs")
+    else:
+        print(f"confirmation for node {node} accepted; it takes effect once a quorum with a master has stored it")
+        if answer.get("wait_ms"):
+            print(f"the node was seen recently, so the confirmation is delayed by {render.duration(answer['wait_ms'])}")
+    return 0
+
+
+def _test(config: str | None, node: str) -> int:
+    """Test the fence agents by running them directly, without the daemon. This reveals errors before a real failure.
+
+    If a daemon runs, also compare the answers with what the daemon knows about the node.
+    """
+    import asyncio
+
+    from corolistener.cli.checks import fencing
+    from corolistener.cli.checks.findings import ERROR
+    from corolistener.coroconf.facts import read_facts
+    from corolistener.coroconf.tree import parse
+    from corolistener.effects.fencing.agents import FenceAgents
+    from corolistener.effects.peer.links import linked
+    from corolistener.host.corosync_conf import Versions
+    from corolistener.host.local_node import node_here
+
+    settings = session.load(config)
+    cluster, text = Versions(settings.cluster.corosync_conf).load()
+    node_id = NodeId(session.meant(node, [(entry.id, entry.name) for entry in cluster.nodes]))
+    names = {entry.id: entry.name for entry in cluster.nodes}
+    asked = asyncio.run(FenceAgents(settings.agents, names, NodeId(0), linked, lambda code, fields: None).test(node_id))
+    for each in asked:
+        print(f"{each.program}: node {node_id} is {each.words}" if each.ok else each.words)
+    here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
+    off = any(each.ok and each.words == "off" for each in asked)
+    findings = list(fencing.tested(fencing.listed(settings), node_id, here, off))
+    for finding in findings:
+        complain(finding.text)
+    return int(any(each.level == ERROR for each in findings) or not all(each.ok for each in asked))
+
+
+def _fence(args: argparse.Namespace, node: int) -> int:
+    session.request(args.config, "fence", {"node": node})
+    print(f"the fence agents of node {node} are being tried", flush=True)
+
+    def look(daemon: Client) -> Seen:
+        status = daemon.status()
+        proof = next((each["proof"] for each in status["proven"] if each["node"] == node), None)
+        if proof is not None:
+            return Seen(f"node {node} runs nothing: {render.word(render.PROOF, proof)}", 0)
+        if any(each["id"] == node and each["member"] for each in status["nodes"]):
+            return Seen(f"node {node} is back", 1)
+        said = next((each.get("agent_said") for each in status["owed"] if each["node"] == node), None)
+        return Seen(f"node {node} is not proven to be off yet" + (f"; its fence agent failed: {said}" if said else ""))
+
+    return waiting.wait(args, look, "`corolistener status` and the master's log show details")

@@ -1,0 +1,33 @@
+"""Turn maintenance on or off. A node in maintenance gets no new VMs, but keeps its current VMs (`drain` moves them off)."""
+
+import argparse
+
+from corolistener.cli.common import session, vm_text, waiting
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.waiting import Seen
+from corolistener.client import Client
+
+
+def arguments(parser: Parser) -> None:
+    """Add the arguments NODE on|off."""
+    parser.add_argument("node", metavar="NODE", help="id or name")
+    parser.add_argument("state", metavar="on|off", choices=("on", "off"))
+    waiting.arguments(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Turn maintenance on or off, and return 0 once the change is in the ledger.
+
+    Raises RequestRefused for `off` if the node is not in maintenance.
+    """
+    node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
+    name, on = vm_text.called(names, node), args.state == "on"
+    session.request(args.config, "maintenance", {"node": node, "on": on, "drain": False})
+
+    def look(daemon: Client) -> Seen:
+        carriers = daemon.request("vms", {"most": 0})["nodes"]
+        so = any(each["id"] == node and each["maintenance"] is not None for each in carriers) == on
+        done = f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again"
+        return Seen(done, 0) if so else Seen(f"{name}: maintenance {args.state} is pending")
+
+    return waiting.wait(args, look, "`corolistener status` shows details")

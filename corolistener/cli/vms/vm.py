@@ -1,0 +1,174 @@
+"""List VMs and their problems; start, stop and move VMs; change the policy of a VM."""
+
+import argparse
+import json
+import re
+from typing import Any
+
+from corolistener.cli.common import session, vm_text, waiting
+from corolistener.cli.common.parser import Parser, some_nodes
+from corolistener.cli.vms import progress
+from corolistener.core.protocol import commands
+from corolistener.errors import RequestRefused
+
+ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
+GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
+POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "manage")
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands of `vm`."""
+    verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
+    listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
+    shape = listed.add_mutually_exclusive_group()
+    shape.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    shape.add_argument("--names", action="store_true", help="print only the names, one per line")
+    listed.add_argument("--node", metavar="NODE", help="list only VMs that are on this node or moving to it")
+    show = _named(verbs, "show", "show all details of a VM")
+    show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    start = _named(verbs, "start", "start a VM and keep it running")
+    start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
+    start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
+    waiting.arguments(start)
+    stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
+    stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    waiting.arguments(stop)
+    for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
+        move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")
+        move.add_argument("--to", metavar="NODE", help="target node (default: the node with the most free memory)")
+        waiting.arguments(move)
+    _policy(_named(verbs, "set", "change the policy of a VM"))
+    _named(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
+
+
+def _named(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
+    parser: argparse.ArgumentParser = verbs.add_parser(action, help=text)
+    parser.add_argument("name", metavar="NAME")
+    return parser
+
+
+def _policy(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--priority", type=_rank, metavar="N", help="VMs with a higher priority are placed first")
+    parser.add_argument("--order", type=_rank, metavar="N", help="VMs with a lower order are started first")
+    parser.add_argument(
+        "--together", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on the same node; '' for none"
+    )
+    parser.add_argument(
+        "--apart", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on different nodes; '' for none"
+    )
+    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|any", help="nodes on which the VM may run")
+    parser.add_argument("--manage", choices=("yes", "no"), help="whether the cluster manages the VM")
+
+
+def _rank(text: str) -> int:
+    if not re.fullmatch(r"-?[0-9]{1,9}", text):
+        raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
+    return int(text)
+
+
+def _nodes(text: str) -> list[str]:
+    """Parse a list of nodes. Return an empty list for `any`."""
+    nodes = some_nodes(text)
+    if "any" in nodes and len(nodes) > 1:
+        raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
+    return [] if nodes == ["any"] else nodes
+
+
+def _groups(text: str) -> list[str]:
+    groups = [each for each in text.split(",") if each]
+    if strange := next((each for each in groups if not GROUP.fullmatch(each)), None):
+        raise argparse.ArgumentTypeError(f"a group name may contain only letters, digits and .:_- , found {strange!r}")
+    return groups
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return its exit status."""
+    actions = (_list, _show, _start, _stop, _move, _move, _set, _forget)
+    return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
+
+
+def _list(args: argparse.Namespace) -> int:
+    which = {"node": session.node_id(args.config, args.node)} if args.node is not None else {}
+    with session.reader(args.config) as daemon:
+        session.tell_state(daemon.status(), args.json or args.names)
+        answer = session.vms(daemon, **which)
+    if which:
+        answer["unmanaged"] = []
+    if args.json:
+        print(json.dumps({key: answer[key] for key in ("vms", "nodes", "unmanaged")}, indent=2))
+    elif args.names:
+        print("".join(f"{each['name']}\n" for each in (*answer["vms"], *answer["unmanaged"])), end="")
+    else:
+        print("\n".join(vm_text.table(answer)))
+    return 0
+
+
+def _show(args: argparse.Namespace) -> int:
+    found, names = _found(args)
+    if args.json:
+        print(json.dumps(found, indent=2))
+    else:
+        print("\n".join(vm_text.lines(vm_text.facts(found, names))))
+    return 0
+
+
+def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
+    """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
+    found = session.vm(args.config, args.name)
+    return found, session.node_names(args.config)
+
+
+def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
+    """Send a request about the VM to the daemon. Return the node id from the answer, or 0 if the answer names no node.
+    Raises RequestRefused."""
+    return int(session.request(args.config, verb, {"vm": args.name, **wanted})["node"] or 0)
+
+
+def _hint(args: argparse.Namespace) -> str:
+    return f"`{commands.about_vm('show', args.name)}` shows details"
+
+
+def _start(args: argparse.Namespace) -> int:
+    before, names = _found(args)
+    node = {"node": session.node_id(args.config, args.on)} if args.on is not None else {}
+    where = _order(args, "vm-start", **node, **({"force": True} if args.force else {}))
+    print(f"{args.name} will start on {vm_text.called(names, where)}", flush=True)
+    return waiting.wait(args, progress.Starting(before, names), _hint(args))
+
+
+def _stop(args: argparse.Namespace) -> int:
+    before, names = _found(args)
+    _order(args, "vm-stop", force=args.force)
+    print(f"{args.name} will be stopped", flush=True)
+    return waiting.wait(args, progress.Stopping(before, names), _hint(args))
+
+
+def _move(args: argparse.Namespace) -> int:
+    before, names = _found(args)
+    to = {"to": session.node_id(args.config, args.to)} if args.to is not None else {}
+    target = _order(args, "vm-move", live=args.action == "migrate", **to)
+    print(f"{args.name} is moving from {vm_text.called(names, before['node'])} to {vm_text.called(names, target)}", flush=True)
+    return waiting.wait(args, progress.Moving(before, names, target), _hint(args))
+
+
+def _set(args: argparse.Namespace) -> int:
+    wanted = {key: getattr(args, key) for key in POLICY_KEYS if getattr(args, key) is not None}
+    if not wanted:
+        raise RequestRefused("bad-request", f"nothing to change: give --{', --'.join(POLICY_KEYS[:-1])} or --{POLICY_KEYS[-1]}")
+    if "manage" in wanted:
+        wanted["managed"] = wanted.pop("manage") == "yes"
+        if not wanted["managed"] and len(wanted) > 1:
+            raise RequestRefused("bad-request", f"{args.name} is unchanged: --manage no cannot be combined with other options")
+    if wanted.get("nodes"):
+        wanted["nodes"] = session.node_ids(args.config, args.nodes)
+    if wanted.get("managed") is not True:
+        session.vm(args.config, args.name)
+    _order(args, "vm-set", **wanted)
+    print(f"{args.name} is changed")
+    return 0
+
+
+def _forget(args: argparse.Namespace) -> int:
+    _order(args, "vm-forget")
+    print(f"{args.name} is forgotten: the cluster does not start it any more, and its name is free")
+    return 0

@@ -1,0 +1,1 @@
+"""Connects the core of one node to its effects and to the event history."""

@@ -1,0 +1,109 @@
+"""Reports manual edits of corosync.conf. Such an edit exists only on this node and is not in effect.
+
+This module never distributes an edit: operators use `config push` to change the file on all nodes. When the cluster installs a
+new corosync.conf, the edited file is replaced, and a backup is kept in the same directory.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from functools import partial
+
+from corolistener.core.model.config import Cluster
+from corolistener.core.protocol import commands
+from corolistener.daemon.node.node import Node
+from corolistener.errors import ConfigError, EffectError
+from corolistener.host.corosync_conf import Undone, Versions
+from corolistener.host.threads import detached
+
+LOOK_S = 0.5
+SETTLE_S = 0.1
+"""How long the file must be unchanged before it is read: an editor may write it in several steps."""
+
+
+async def read(node: Node, path: str) -> Cluster:
+    """Read corosync.conf and return the cluster configuration for the core.
+
+    If the file was edited by hand, log a warning and return the configuration that the core already uses instead. If a new
+    version is installed during the read, read the file again.
+    """
+    files = node.core.files
+    while True:
+        before = files().own.id
+        try:
+            found, _ = await detached(Versions(path).load)
+        except ConfigError as error:
+            node.log.say("config-differs", agreed=before.version, why=error)
+            return files().own
+        if files().own.id == before:
+            break
+    if files().accepts(found.id):
+        return found
+    why = f"{path} was edited by hand: `{commands.push(path)}` applies the edit on all nodes"
+    node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)
+    return files().own
+
+
+async def watch(node: Node) -> None:
+    """Watch corosync.conf until cancelled.
+
+    Logs a manual edit within a second, logs when an edited file is replaced, and records each rollback on disk.
+    """
+    file = node.config_file
+    file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
+    with contextlib.suppress(ConfigError):
+        file.undone = next(reversed(await detached(file.versions.undone)), None)
+    told = None
+    while True:
+        files, stamp = node.core.files, partial(_stamp, str(file.versions.path))
+        seen = (await detached(stamp), files().own.id, files().in_force, files().agreed)
+        if seen != told:
+            await asyncio.sleep(SETTLE_S)
+            if await detached(stamp) == seen[0] and not files().busy:
+                await _look(node)
+                await _record_rollback(node)
+                told = seen
+        await asyncio.sleep(LOOK_S)
+
+
+async def _look(node: Node) -> None:
+    """Check whether corosync.conf was edited by hand.
+
+    If the file is the expected version, cache its content. Otherwise, save a copy of the cached, unedited content, and log the
+    edit.
+    """
+    versions, files = node.config_file.versions, node.core.files
+    with contextlib.suppress(ConfigError):
+        found, text = await detached(versions.load)
+        if files().busy:
+            return
+        if found.id == files().own.id:
+            versions.in_force = text
+            return
+    with contextlib.suppress(EffectError):  # the next configuration change retries the save and reports any error
+        await detached(versions.keep_in_force)
+    if files().agreed:
+        await read(node, str(versions.path))
+
+
+async def _record_rollback(node: Node) -> None:
+    """Record the last rollback of corosync.conf on disk, because the core's record is lost when the daemon exits."""
+    file, last = node.config_file, node.status().rolled_back
+    if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
+        return
+    if last.lost and node.core.files().in_force.version <= last.version:
+        return  # the master's rollback is not committed yet
+    undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
+    with contextlib.suppress(EffectError):  # a failed write is acceptable, because the rollback is also in the log
+        await detached(partial(file.versions.record, undone))
+        file.undone = undone
+
+
+def _stamp(path: str) -> tuple[int, ...]:
+    """Return the file's modification time, size and inode, for detecting changes; () if the file does not exist."""
+    try:
+        look = os.stat(path)
+    except OSError:
+        return ()
+    return look.st_mtime_ns, look.st_size, look.st_ino

@@ -1,0 +1,93 @@
+"""Copies every log entry of the daemon, and the core's actions and state changes, to the event store."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.daemon.node.last_words import LastWords
+from corolistener.daemon.process.clock import boot_id, now
+from corolistener.daemon.process.log import Log
+from corolistener.effects.store.record import Limits, Moment, Record
+from corolistener.effects.store.recorder import Origin, Recorder
+from corolistener.engine.journal import Entry
+from corolistener.engine.pump import Pump
+from corolistener.history.incident_tracker import Chronicle, Frame
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+
+CLOSE_S = 1.0
+"""Seconds that a stopping daemon waits for pending disk writes. Short, because a restart must take less than restart_ms."""
+AFTER_S = 0.1
+"""Delay in seconds before the history of a core step is written. The delay lets a new master take the cloud IP first."""
+REST = 20
+"""Ratio of sleep time to work time while recording history. This limits recording to 5 % of the event loop's time."""
+INTAKE = "events"
+"""Name of the file in the run directory that buffers events for the store (effects/store/intake)."""
+
+
+class History:
+    """Records the events of this daemon. The events are queued in memory until `start` is called."""
+
+    def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
+        place, store = settings.events(), settings.store
+        limits = Limits(store.retention_days, store.retention_events, store.retention_mib)
+        intake, boot = Path(settings.paths.run, INTAKE), boot_id()
+        self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
+        self._log, self._words = log, LastWords(settings.paths.state, boot, log)
+        log.keep = self._keep
+        self._words.tell()  # log the stored reason for the last node reset before a new reason overwrites it
+
+    def start(self) -> None:
+        if self._recorder is not None:
+            self._recorder.start()
+
+    async def follow(self, pump: Pump, status: Callable[[], Frame]) -> None:
+        """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
+        chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
+
+        def stepped(step: Entry) -> None:
+            if any(isinstance(action, FeedWatchdog) and action.until is not None for action in step.actions):
+                self._words.safe()
+            try:
+                if self._recorder is not None and chronicle.stepped(step):
+                    news.set()
+            except Exception as error:  # noqa: BLE001 - an exception here would reach the pump and stop the core
+                self._log.say("bug", action="chronicle", why=repr(error))
+
+        try:
+            with pump.journal.followed(stepped):
+                while True:
+                    await news.wait()
+                    await asyncio.sleep(AFTER_S)
+                    news.clear()
+                    await _gently(chronicle.survey())
+        finally:
+            chronicle.flush()
+
+    def close(self) -> None:
+        """Write the queued events. Blocks for at most CLOSE_S."""
+        end = time.monotonic() + CLOSE_S
+        if self._recorder is not None:
+            self._recorder.close(CLOSE_S)
+        self._words.close(max(0.0, end - time.monotonic()))
+
+    def _keep(self, record: Record) -> None:
+        self._words.heard(record)
+        if self._recorder is not None:
+            self._recorder.add(record)
+
+    def _write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
+        moment = Moment(time.time() - (now() - instant) / 1000, instant, ring)
+        self._log.write(code, tuple((name, str(value)) for name, value in fields.items()), moment)
+
+
+async def _gently(pieces: Iterator[None]) -> None:
+    """Run the iterator to its end. Sleep after each item, to leave the event loop free for other work."""
+    done = False
+    while not done:
+        began = time.thread_time()
+        done = bool(next(pieces, True))
+        await asyncio.sleep((time.thread_time() - began) * REST)

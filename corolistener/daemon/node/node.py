@@ -1,0 +1,453 @@
+"""Runs one node: connects the core's event pump and the effects to the asyncio event loop. This module makes no decisions."""
+
+import asyncio
+import json
+import os
+import secrets
+import time
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from corolistener.core.mastership.address import REMEMBERED_MS
+from corolistener.core.model.config import Cluster, Config, Serving, Timing
+from corolistener.core.protocol import events
+from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.log_codes import Note
+from corolistener.core.questions import Questions
+from corolistener.core.status.node import RolledBack, Status
+from corolistener.daemon.node.async_effect import AsyncEffect, Perform
+from corolistener.daemon.node.shared_settings import relied_on
+from corolistener.daemon.node.vm_effects import VmEffects
+from corolistener.daemon.process.clock import boot_id, now
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.process.sdnotify import Notifier
+from corolistener.daemon.process.waiting import StepCallbacks
+from corolistener.daemon.ring.membership import Membership, Timers
+from corolistener.effects.addresses.cloud import Addresses
+from corolistener.effects.config.distribution import ConfigFile
+from corolistener.effects.fencing.watchdog import Device
+from corolistener.effects.keys.keys import AUTHKEY
+from corolistener.effects.ledger.store import Memory
+from corolistener.effects.peer.links import Links
+from corolistener.effects.peer.pull import Pull
+from corolistener.effects.service.held import Claim, Held, left
+from corolistener.effects.service.lockfiles import LockFiles
+from corolistener.effects.service.probes import Needs, Probes, directories
+from corolistener.effects.service.service import Service
+from corolistener.effects.store.record import Moment
+from corolistener.engine.lanes import DEADLINES_MS
+from corolistener.engine.pump import Pump, escaped
+from corolistener.engine.transport import Heard
+from corolistener.errors import ConfigError, EffectError, InvariantViolation
+from corolistener.ids import NodeId, VmName
+from corolistener.settings.schema import Settings
+
+UNKNOWN_TIMERS = Timers(token=3650, consensus=4380, device=0)
+"""corosync's defaults for three nodes, used until corosync reports its timers."""
+NOTES_S = 0.01
+STATUS_SHARE = 0.3
+"""The part of restart_ms for which a restarting daemon waits for the `status` hooks."""
+
+
+class Node:
+    """Owns the pump, the effects and the other objects that live as long as the daemon.
+
+    - `answered`: is called with each answer of the core to an operator request.
+    - `left`: an event that is set when the process may exit.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        me: NodeId,
+        cluster: Cluster,
+        log: Log,
+        notifier: Notifier,
+        device: Device,
+        kept: Mapping[str, int],
+    ) -> None:
+        self.settings, self.log, self.notifier = settings, log, notifier
+        self._vms = settings.vms  # changes to [vms] take effect only after a restart
+        self.boot = boot_id()
+        self.timers = UNKNOWN_TIMERS
+        self.answered: Callable[[Answer], None] = lambda answer: None
+        self.stepped: StepCallbacks = []
+        """Callbacks that run after the core has handled events. They must not change the core."""
+        self._listed = cluster.nodes
+        self.left = asyncio.Event()
+        self.started_ms = now()
+        self._timer: asyncio.TimerHandle | None = None
+        self._running = False
+        self._told_broken = False
+        self._notes: list[tuple[Moment, Note]] = []
+        self._links: asyncio.Task[None] | None = None
+        self._status: asyncio.Task[bool] | None = None
+        self.addresses = Addresses(settings.address, self.observe)
+        self.locks = LockFiles(settings.locks.directory, me, self.boot)
+        facts = settings.database.facts(), settings.facts()
+        self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
+        self.membership = Membership(self.take, self._timers_told, log)
+        self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
+        self.config_file.asking = self.asking
+        self.memory = Memory(settings.paths.state, self._put_aside)
+        self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
+        self.probes = Probes(self._needs(), self.observe, self.service.problems)
+        self.claim = Claim(settings.paths.run)
+        self.unusable = ""
+        """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
+        self.incarnation = secrets.token_hex(8)
+        self.config = self._config(me, cluster)
+        lanes: dict[LaneKind, Perform] = {
+            "address": self.addresses.perform,
+            "lock": self.locks.perform,
+            "service": self.service.perform,
+            "config": self.config_file.perform,
+            "store": self.vms.storing(self.memory.perform),
+            "corosync": self.membership.perform,
+            **self.vms.lanes(),
+        }
+        self.pump = Pump(
+            self.config,
+            {name: AsyncEffect(perform, self._kick, log) for name, perform in lanes.items()},
+            self.membership,
+            self,
+            self._deadlines_ms(),
+        )
+        self.core: Questions = self.pump.core
+        log.nodes = lambda: self.core.files().own.nodes
+
+    async def open(self) -> None:
+        """Open the effects, and give the core the stored ledger and the duties that the previous daemon process left behind.
+
+        Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
+        ledger, because a node must not start with an unreadable ledger.
+        """
+        recalled = await self.memory.recall()
+        await self.addresses.open()
+        await self.locks.open()
+        await self.service.open()
+        runs, probed = await asyncio.gather(self._service_found(), self.probes.first())
+        found = events.HoldingsFound(
+            address=self.settings.address is not None and await self.addresses.present(self.settings.address),
+            locks=await self.locks.found(),
+            service=runs,
+            started=self.service.started(),
+        )
+        told = await self.vms.open()  # last, because it arms the watchdog
+        self._claim()
+        if self.locks.cleared:
+            self.log.say("locks-cleared", **dict(self.locks.cleared))
+        self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
+        self.take([events.Configured(self.config), recalled, *told, found, probed])
+        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
+
+    def asking(self) -> Pull:
+        """Return the parameters with which this node asks the other nodes for their corosync.conf."""
+        cluster = self.settings.cluster
+        return Pull(Path(cluster.corosync_conf), (Path(cluster.key_file), AUTHKEY), cluster.pull_port, me=self.config.me)
+
+    def _needs(self) -> Needs:
+        """Return the directories, device, hooks and systemd unit that this node needs in order to be master."""
+        settings = self.settings
+        return Needs(
+            directories(settings.locks.directory, settings.paths.state),
+            settings.address.device if settings.address is not None else "",
+            settings.hooks(),
+            settings.service.unit or "",
+        )
+
+    def _claim(self) -> None:
+        """Write a file that lists what `corolistener let-go` must release if this process dies, including inherited duties."""
+        cloud, settings = self.settings.address, self.settings
+        held = Held(
+            boot=self.boot,
+            node=self.config.me,
+            run=settings.paths.run,
+            locks=settings.locks.directory,
+            hook=settings.service.hook,
+            unit=settings.service.unit,
+            database=settings.database.facts(),
+            facts=settings.facts(),
+            corosync_conf=settings.cluster.corosync_conf,
+            orderly_ms=self.config.timing.orderly_ms,
+            address=cloud.ip if cloud is not None else "",
+            prefix=cloud.prefix if cloud is not None else 0,
+            device=cloud.device if cloud is not None else "",
+            invocation=os.environ.get("INVOCATION_ID", ""),
+        )
+        try:
+            self.claim.write(held)
+        except OSError as error:
+            self.log.say("held-not-written", why=error.strerror or error)
+
+    def _put_aside(self, path: Path, why: str) -> None:
+        self.log.say("ledger-damaged", path=path, why=why)
+
+    async def _service_found(self) -> bool:
+        """Return whether the service is running. During a restart, wait for the hooks only for a part of restart_ms.
+
+        Hooks have ordinary priority, so they are slow on a busy host. Without their answer, the core relies on the service lock
+        and on `Service.started`, which the previous daemon process has left.
+        """
+        self._status = asyncio.create_task(self._service_runs())
+        limit_s = self.settings.fencing.restart_ms / 1000 * STATUS_SHARE if left(self.settings.paths.run) is not None else 0
+        if not (await asyncio.wait([self._status], timeout=limit_s or None))[0]:
+            self.log.say("service-status-unknown", why=f"no answer within {limit_s:.1f} s, and the other nodes are waiting")
+            return False
+        if runs := self._status.result():
+            self.service.adopted()
+        return runs
+
+    async def _service_runs(self) -> bool:
+        """Return whether the service is running on this node.
+
+        If the hook fails, return False. With True, the master could wait for this node to stop a service that does not even
+        exist here.
+        """
+        try:
+            return await self.service.running()
+        except EffectError as error:
+            self.log.say("service-status-unknown", why=error.why)
+            return False
+
+    async def close(self) -> None:
+        """Close the effects. The cloud IP, the locks and the service are not released."""
+        if self._timer is not None:
+            self._timer.cancel()
+        for task in filter(None, (self._links, self._status)):
+            task.cancel()
+        self._write_notes()
+        await self.addresses.close()
+        await self.service.close()
+        await self.locks.close()
+        await self.vms.close()
+        await self.memory.close()
+        self.probes.close()
+
+    def _moment(self) -> Moment:
+        return Moment(time.time(), now(), self.core.ring)
+
+    # Events and timers that run the pump
+
+    def take(self, happened: Sequence[Heard]) -> None:
+        """Handle new events in the given order."""
+        self.log.stamp = self._moment()
+        for event in happened:
+            self.pump.post(event)
+        self._kick()
+        self.log.stamp = None
+
+    def observe(self, event: events.Event) -> None:
+        """Post an event from an effect. The event is processed later, because the effect may be in the middle of an action."""
+        self.pump.post(event)
+        asyncio.get_running_loop().call_soon(self._kick)
+
+    def _kick(self) -> None:
+        """Run the pump, and set the timer for the pump's next deadline. A nested call does nothing.
+
+        After an error in this method or in the pump, this node stops making decisions and releases its duties (cloud IP, locks,
+        service). Otherwise the timer might stay unset, and the node would silently keep these duties forever.
+        """
+        if self._running:
+            return
+        self._running = True
+        stamped = self.log.stamp
+        self.log.stamp = stamped or self._moment()
+        try:
+            self.pump.run(now())
+            self._arm()
+            self.vms.tell_managed(*self.core.placements())
+        except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
+            self.log.say("bug", action="kick", trace=traceback.format_exc())
+            self.pump.give_up(escaped("node-runs", error))
+            self.pump.run(now())
+        finally:
+            self._running = False
+            self.log.stamp = stamped
+        if self.pump.broken is not None and not self._told_broken:
+            self._told_broken = True
+            self._report(self.pump.broken)
+        self._follow_nodelist()
+        while self.pump.errors:
+            place, trace = self.pump.errors.pop(0)
+            self.log.say("bug", action=place, trace=trace)
+        for callback in self.stepped:
+            callback()
+
+    def _follow_nodelist(self) -> None:
+        """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
+        own = self.core.files().own
+        if own.nodes is self._listed:
+            return
+        self._listed = own.nodes
+        self.vms.configure(self.settings, own)
+        if self.vms.config() != self.config.vms:
+            self.pump.deadlines_ms = self._deadlines_ms()
+            self._configure(own)
+
+    def step(self) -> bool:
+        """Run a step of the core, and return True if the step ran.
+
+        Also return True if the core has stopped after an internal error, because no step is expected in that state.
+        """
+        before = self.pump.steps
+        self.take([events.TimePassed()])
+        return self.pump.steps > before or self.pump.broken is not None
+
+    def ended(self, name: str, task: asyncio.Future[None]) -> None:
+        """Log the unexpected end of a background task. If the task fed systemd's watchdog, systemd will restart the daemon."""
+        if not task.cancelled() and not self.left.is_set():
+            self.log.say("bug", action=name, why=repr(task.exception()))
+
+    def _arm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        deadline = self.pump.deadline()
+        if deadline is not None:
+            delay = max(0, deadline - now()) / 1000
+            self._timer = asyncio.get_running_loop().call_later(delay, self._due)
+
+    def _due(self) -> None:
+        self._timer = None
+        deadline, instant = self.pump.deadline(), now()
+        if deadline is not None and instant >= deadline:
+            self.pump.post(events.TimePassed())
+            self._kick()
+        else:
+            self._arm()  # the timer fired early, because asyncio's clock and now() round differently: wait again
+
+    def _report(self, violation: InvariantViolation) -> None:
+        path = self.save_journal("broken")
+        self.log.say("broken", name=violation.name, evidence=violation.evidence, journal=path)
+        self.notifier.status(f"broken: {violation}; VMs are kept suspended, nothing else is decided")
+        self.membership.retire()
+
+    # Callbacks that the pump calls (the `Teller` interface in engine/ports)
+
+    def note(self, note: Note) -> None:
+        """Log the entry with a delay of NOTES_S seconds, so that the logging thread does not take the GIL during a takeover."""
+        if not self._notes:
+            asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
+        moment = self.log.stamp or self._moment()
+        self._notes.append((moment._replace(ring=self.core.ring), note))
+
+    def _write_notes(self) -> None:
+        notes, self._notes, stamp = self._notes, [], self.log.stamp
+        for self.log.stamp, note in notes:
+            self.log.note(note)
+        self.log.stamp = stamp
+
+    def answer(self, answer: Answer) -> None:
+        self.answered(answer)
+
+    def leave(self) -> None:
+        self.left.set()
+
+    # Settings and corosync's timers
+
+    def _config(self, me: NodeId, cluster: Cluster) -> Config:
+        settings = self.settings
+        return Config(
+            me=me,
+            boot=self.boot,
+            incarnation=self.incarnation,
+            cluster=cluster,
+            timing=self._timing(),
+            cloud=settings.address,
+            on_takeover=settings.cluster.on_takeover,
+            database=settings.replicated,
+            vms=self.vms.config(),
+            relied_on=relied_on(settings, self._vms),
+            serving=Serving(
+                int(settings.service.timeout_s * 1000),
+                settings.service.killable,
+                settings.database.directory is not None,
+                settings.service.relocate is not None,
+            ),
+            pid=os.getpid(),
+        )
+
+    def _timing(self) -> Timing:
+        try:
+            return self.settings.timing(*self.timers)
+        except ConfigError as error:
+            self.log.say("lease-too-short", why=error)
+            fencing = self.settings.fencing
+            return Timing(
+                heartbeat_ms=fencing.heartbeat_ms,
+                lease_ms=self.settings.least_lease_ms(*self.timers),
+                grace_ms=fencing.grace_ms,
+                restart_ms=fencing.restart_ms,
+                hello_ms=fencing.hello_ms,
+                reconcile_ms=fencing.reconcile_ms,
+                margin_ms=fencing.margin_ms,
+                start_grace_ms=int(fencing.start_grace_s * 1000),
+            )
+
+    def _timers_told(self, timers: Timers) -> None:
+        if timers == self.timers:
+            return
+        self.timers = timers
+        self._configure(self.core.files().own)
+
+    def _measured(self) -> None:
+        """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
+        self._configure(self.core.files().own)
+
+    def _configure(self, cluster: Cluster) -> None:
+        self.config = self._config(self.config.me, cluster)
+        self.log.say("settings", lease_ms=self.config.timing.lease_ms, cloud=_shown(self.config))
+        self.take([events.Configured(self.config)])
+
+    def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
+        """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
+        self.settings = settings
+        self.service.configure(settings.service, settings.database.facts(), settings.facts())
+        self.probes.needs = self._needs()
+        self._claim()
+        self.vms.configure(settings, cluster)
+        self.pump.deadlines_ms = self._deadlines_ms()
+        self._configure(cluster)
+        # The core must be configured first, because this call may immediately report that the new cloud IP is present.
+        self.addresses.configure(settings.address)
+
+    def _deadlines_ms(self) -> dict[LaneKind, int]:
+        """Return the action timeout of each lane in ms, based on the current settings."""
+        fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
+        return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
+
+    # Information for operators
+
+    def status(self) -> Status:
+        """Return the core's status. Add any recent rollback of corosync.conf that an earlier daemon process has recorded."""
+        status, last = self.core.status(now()), self.config_file.undone
+        if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
+            return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
+        return status
+
+    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
+        return self.core.reason_not_to_start(name, now(), uuid, sharing)
+
+    def save_journal(self, why: str, secrets: bool = False) -> str:
+        """Write the core's journal of steps to a file in the state directory. Passwords are included only if `secrets` is True.
+
+        Returns the file's path, or an error text if writing failed.
+        """
+        path = Path(self.settings.paths.state, f"journal-{why}-{time.strftime('%Y%m%dT%H%M%S')}{'-secrets' * secrets}")
+        try:
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
+                for line in self.pump.journal.lines(secrets):
+                    file.write(line + "\n")
+        except OSError as error:
+            return json.dumps(f"not written: {error.strerror}")
+        return str(path)
+
+
+def _shown(config: Config) -> str:
+    cloud = config.cloud
+    return f"{cloud.ip}/{cloud.prefix}%{cloud.device}" if cloud is not None else "none"

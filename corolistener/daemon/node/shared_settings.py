@@ -1,0 +1,54 @@
+"""The settings that must be equal on all nodes. Each node sends them in its Hello message (core/mastership/differences).
+
+Devices, paths and the resource limits for VMs are local settings, and may differ.
+"""
+
+from dataclasses import fields
+from typing import Any
+
+from corolistener import __version__
+from corolistener.settings.schema import Settings, Vms
+
+KEYS = {
+    "cluster": ("pull_port", "on_takeover"),
+    "fencing": (
+        *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
+        *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed"),
+    ),
+    "service": ("unit", "timeout_s"),
+    "database": ("directory", "port", "user"),
+    "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
+}
+
+
+def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
+    """Return the settings that must match on all nodes, as sorted (`table.key`, value) pairs.
+
+    `vms` is the [vms] table with which the daemon was started.
+
+    Settings with their default value are left out, so that the Hello stays short. The version of corolistener is always
+    included.
+    """
+    said = {"version": __version__}
+    for table, keys in KEYS.items():
+        said |= _said(table, vms if table == "vms" else getattr(settings, table), keys)
+    if settings.address is not None:
+        said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
+    if settings.service.relocate is not None:
+        said["service.relocate"] = "yes"
+    if settings.replicated:
+        said["database"] = "yes"
+    return tuple(sorted(said.items()))
+
+
+def _said(table: str, given: Any, keys: tuple[str, ...]) -> dict[str, str]:
+    defaults = {each.name: each.default for each in fields(given)}
+    values = {key: getattr(given, key) for key in keys}
+    return {f"{table}.{key}": _text(value) for key, value in values.items() if value != defaults[key]}
+
+
+def _text(value: object) -> str:
+    """Return a value as text. Lists are sorted, because their order in the file does not matter."""
+    if isinstance(value, tuple):
+        return " ".join(sorted(map(_text, value)))
+    return str(getattr(value, "value", value))

@@ -1,0 +1,234 @@
+"""Creates the effects that a node needs for VMs: hypervisor, definitions, fence agents and watchdog.
+
+Without `[vms] uri` there is no hypervisor, libvirt's library is not loaded, and the watchdog is never armed. The fence agents
+are always set up, because a master without VMs must fence nodes that have VMs.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.config import Cluster, EvictionPolicy, OnShutdown, VmConfig
+from corolistener.core.model.needs import live_needs, needs_of
+from corolistener.core.model.rows import Placed, Version
+from corolistener.core.model.vm import Capacity
+from corolistener.core.protocol.actions import (
+    DisarmWatchdog,
+    EditVm,
+    FeedWatchdog,
+    KeepDefinitions,
+    ReadDefinition,
+    Record,
+    SwitchWatchdog,
+    TicketedAction,
+)
+from corolistener.core.protocol.events import Event, Outcome, WatchdogArmed
+from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.requests import Policy
+from corolistener.daemon.node.async_effect import Perform
+from corolistener.daemon.node.start_guard import Guarded
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.process.sdnotify import Notifier
+from corolistener.effects.fencing.agents import FenceAgents
+from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
+from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.peer.links import linked
+from corolistener.errors import ConfigError, EffectError
+from corolistener.host.weak_watchdog import weakness
+from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.settings.schema import Settings
+
+if TYPE_CHECKING:
+    from corolistener.effects.vm.hypervisor import Hypervisor
+
+WATCHDOG = "watchdog"
+"""The name under which systemd keeps the watchdog's file descriptor."""
+
+
+class VmEffects:
+    """Owns the effects that a node needs for VMs.
+
+    - `observe`: passes an event to the core.
+    - `changed`: is called when this node's capacity has changed.
+    - `device`: the watchdog device.
+    - `kept`: the file descriptors inherited from the previous daemon process, by name.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        me: NodeId,
+        cluster: Cluster,
+        log: Log,
+        notifier: Notifier,
+        observe: Callable[[Event], None],
+        changed: Callable[[], None],
+        device: Device,
+        kept: Mapping[str, int],
+    ) -> None:
+        self.settings, self.me, self._log, self._changed = settings, me, log, changed
+        self._observe = observe
+        self._state = Path(settings.paths.state)
+        self.capacity: Capacity | None = None
+        self._barred = False
+        self._told: Version | None = None
+        self.weak = ""
+        self.definitions = Definitions(self._state / "definitions")
+        self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
+        self.watchdog = Watchdog(
+            Mode(settings.fencing.watchdog) if settings.vms.uri else Mode.OFF,
+            device,
+            settings.fencing.watchdog_timeout_ms,
+            longer_than_ms=settings.fencing.restart_ms,
+            kept=kept.get(WATCHDOG),
+            keep=lambda descriptor: notifier.keep(WATCHDOG, descriptor),
+            forget=lambda: self._let_go(notifier),
+        )
+        self.hypervisor = self._hypervisor() if settings.vms.uri else None
+        self.guarded = Guarded(self._state, self.definitions.text, log)
+
+    def _hypervisor(self) -> "Hypervisor":
+        try:
+            from corolistener.effects.vm.hypervisor import Hypervisor
+            from corolistener.effects.vm.settings import Manage, VmSettings
+        except ImportError as error:
+            why = f"vms.uri is set, and libvirt's Python library is missing: {error}"
+            raise ConfigError(self.settings.path, self.settings.lines.get("vms.uri", 0), why) from None
+        vms = self.settings.vms
+        made = VmSettings(
+            uri=vms.uri or "",
+            manage=Manage(vms.manage),
+            shared_storage=vms.shared_storage,
+            reserved_memory_percent=vms.reserved_memory_percent,
+            max_per_node=vms.max_per_node,
+            migrate_uri=vms.migrate_uri,
+            migrate_tls=vms.migrate_tls,
+        )
+        hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
+        hypervisor.on_capacity = self._measured
+        return hypervisor
+
+    @staticmethod
+    def _let_go(notifier: Notifier) -> None:
+        notifier.forget(WATCHDOG)
+
+    def _say(self, code: str, fields: Mapping[str, object]) -> None:
+        self._log.say(code, **dict(fields))
+
+    def _measured(self, capacity: Capacity | None) -> None:
+        capacity = None if self._barred else capacity
+        if capacity != self.capacity:
+            self.capacity = capacity
+            self._changed()
+
+    def lanes(self) -> dict[LaneKind, Perform]:
+        """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
+        found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self._watch}
+        return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
+
+    async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
+        """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
+        if not isinstance(action, SwitchWatchdog):
+            return await self.watchdog.perform(action)
+        try:
+            outcome = await self.watchdog.perform(action)
+        except EffectError as error:
+            if action.on and self.settings.fencing.watchdog == "required":
+                self._bar(error)
+            raise
+        if outcome.facts:
+            self._log.say("watchdog", **dict(outcome.facts))
+        return outcome
+
+    def _bar(self, error: EffectError) -> None:
+        self._barred = True
+        self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
+        self._measured(None)
+
+    def storing(self, ledger: Perform) -> Perform:
+        """Return the effect for the `store` lane. The ledger and VM definitions share this lane, so their writes stay in
+        order."""
+
+        async def perform(action: TicketedAction) -> Outcome:
+            if isinstance(action, KeepDefinitions | ReadDefinition):
+                return await self.definitions.perform(action)
+            outcome = await ledger(action)
+            if isinstance(action, Record):
+                self.definitions.use((row.vm.name, row.vm.definition) for row in action.rows.placed if row.vm.definition)
+            return outcome
+
+        return perform
+
+    def config(self) -> VmConfig:
+        """Return this node's VM settings and capabilities for the core's configuration."""
+        return VmConfig(
+            hypervisor=self.hypervisor is not None,
+            capacity=self.capacity,
+            proofs=self.settings.fencing.proofs,
+            agents=self.agents.nodes(),
+            agents_by_name=self.agents.named(),
+            parallel_starts=self.settings.vms.parallel_starts,
+            on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
+            disallowed=EvictionPolicy(self.settings.fencing.disallowed),
+            weak=self.weak,
+            weak_watchdogs=self.settings.fencing.weak_watchdogs,
+        )
+
+    async def open(self) -> list[Event]:
+        """Open all effects, and return the first events for the core. Raises EffectError.
+
+        If a watchdog is required but missing, the daemon runs, but the node gets no VMs.
+        """
+        listed, timeout_ms = await self.definitions.recall(), 0
+        try:
+            timeout_ms = await self.watchdog.open()
+            found = dict(self.watchdog.found)
+            self._log.say("watchdog", **found)
+            self.weak = weakness(found.get("identity", "") if timeout_ms else "")
+            if self.weak:
+                self._log.say("watchdog-weak", why=self.weak)
+        except EffectError as error:
+            self._bar(error)
+        if self.hypervisor is not None:
+            await self.hypervisor.open()
+        return [listed, WatchdogArmed(timeout_ms)]
+
+    async def close(self) -> None:
+        """Close all effects. The VMs keep their state, and an armed watchdog stays armed."""
+        if self.hypervisor is not None:
+            await self.hypervisor.close()
+        await self.agents.close()
+        await self.watchdog.close()
+        await self.definitions.close()
+        self.guarded.close()
+
+    def configure(self, settings: Settings, cluster: Cluster) -> None:
+        """Apply new settings. Fence agents and limits change at once; the rest needs a restart of the daemon."""
+        self.settings = settings
+        self.agents.configure(settings.agents, _names(cluster))
+
+    def unmanaged(self) -> Iterable[tuple[str, str]]:
+        """Return the VMs of this node's hypervisor that the cluster does not manage, each with the reason."""
+        return self.hypervisor.unmanaged() if self.hypervisor is not None else ()
+
+    async def edit(self, name: VmName, policy: Policy) -> None:
+        """Write an operator's policy into the definition of a VM that the cluster does not manage yet. Raises EffectError."""
+        if self.hypervisor is not None:
+            await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
+
+    def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
+        """If the ledger has changed, update the list of managed VMs, and pass the VMs' requirements to the hypervisor effect.
+
+        The list is kept in a file, because the libvirt hook must be able to read it even when no daemon is running.
+        """
+        if self.hypervisor is not None:
+            self.guarded.tell(version, rows)
+            if version != self._told:
+                self._told = version
+                needs = {each(row.vm) for row in rows.values() for each in (needs_of, live_needs)}
+                self.hypervisor.need(frozenset[str]().union(*needs))
+                self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
+
+
+def _names(cluster: Cluster) -> dict[NodeId, str]:
+    return {entry.id: entry.name for entry in cluster.nodes}

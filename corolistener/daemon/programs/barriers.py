@@ -1,0 +1,95 @@
+"""The request `barrier`: programs on several nodes wait for each other (docs/client.md)."""
+
+import asyncio
+import itertools
+from collections.abc import Collection
+from functools import partial
+
+from corolistener.core.status.outlook import Outlook
+from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed, no_corosync
+from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
+from corolistener.errors import RequestRefused
+from corolistener.wire.control.programs import barrier_in
+from corolistener.wire.ports import Reached, Withdrawn
+
+WAITING_MOST = 128
+"""Maximum number of pending barrier requests on one node. The limit for root is twice as high."""
+End = tuple[int, ...] | RequestRefused
+
+
+class Barriers:
+    """Answers the request `barrier`. The constructor registers this request in `sessions`."""
+
+    def __init__(self, sessions: Sessions, ring: PortRing) -> None:
+        self._ring = ring
+        self._tickets = itertools.count()
+        self._waiting: dict[str, tuple[Reached, asyncio.Future[End]]] = {}
+        sessions.register("barrier", self._barrier)
+        ring.on_outcome.append(self._happened)
+
+    async def _barrier(self, request: Request) -> Frame:
+        name, count, limit_s = barrier_in(request.args)
+        try:
+            async with asyncio.timeout(limit_s):
+                members = (await self._ring.known()).members
+                if name in self._waiting:
+                    raise RequestRefused("address-in-use", f"another program of this node waits at barrier {name}")
+                if len(self._waiting) >= WAITING_MOST * (2 if request.session.peer.privileged else 1):
+                    raise RequestRefused("busy", f"programs on this node already wait at {len(self._waiting)} barriers")
+                return {"nodes": await self._wait(Reached(name, next(self._tickets), count, () if count else members))}
+        except TimeoutError:
+            raise RequestRefused("timeout", f"not all nodes have reached barrier {name} in {limit_s:g} s") from None
+
+    async def _wait(self, reached: Reached) -> tuple[int, ...]:
+        ended: asyncio.Future[End] = asyncio.get_running_loop().create_future()
+        self._waiting[reached.name] = reached, ended
+        self._send(reached)
+        try:
+            if isinstance(end := await ended, RequestRefused):
+                raise end
+        except BaseException:
+            self._ring.put(Entry(Withdrawn(reached.name)))
+            raise
+        finally:
+            del self._waiting[reached.name]
+        return end
+
+    def _send(self, reached: Reached) -> None:
+        self._ring.put(Entry(reached, partial(self._end, reached)))
+
+    def _open(self, reached: Reached) -> asyncio.Future[End] | None:
+        """Return the future of the barrier request `reached`, or None if that request is no longer waiting.
+
+        The whole request is compared, because a later request may reuse the barrier name.
+        """
+        found = self._waiting.get(reached.name)
+        return found[1] if found is not None and found[0] == reached and not found[1].done() else None
+
+    def _end(self, reached: Reached, end: End | None) -> None:
+        if end is not None and (ended := self._open(reached)) is not None:
+            ended.set_result(end)
+
+    def _happened(self, outcome: Outcome) -> None:
+        if isinstance(outcome, BarrierEnded):
+            self._end(outcome.reached, _lost(outcome.nodes) if outcome.lost else outcome.nodes)
+        elif isinstance(outcome, Reached) and self._open(outcome) is not None:
+            self._send(outcome)
+
+    def changed(self, old: Outlook, new: Outlook) -> None:
+        """Fail the waiting barrier requests if corosync or a member is lost, or if this node is quarantined.
+
+        Watching the CPG group is not enough, because a daemon that hangs or is quarantined stays in the group.
+        """
+        lost = (set(old.members) - set(new.members)) & self._ring.table.members
+        for reached, _ in self._waiting.values():
+            if not new.connected:
+                self._end(reached, no_corosync())
+            elif self._ring.me in new.disallowed:
+                self._end(reached, disallowed())
+            elif lost:
+                self._end(reached, _lost(lost))
+
+
+def _lost(nodes: Collection[int]) -> RequestRefused:
+    return RequestRefused("member-lost", f"node {', '.join(map(str, sorted(nodes)))} left before reaching the barrier")

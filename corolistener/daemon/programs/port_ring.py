@@ -1,0 +1,309 @@
+"""Sends port messages and barriers over a separate CPG group, with its own corosync connection and time budget.
+
+Client data travels on the same ring as heartbeats and must not delay them. So only a small amount of client data is in flight
+at any time, and the rest is queued in this module.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.core.status.outlook import Outlook
+from corolistener.corosync import cpg
+from corolistener.corosync.errors import CsError
+from corolistener.daemon.control.time_slices import Turns
+from corolistener.daemon.process.waiting import StepCallbacks, until
+from corolistener.daemon.programs.port_table import Outcome, PortTable
+from corolistener.daemon.ring.sender import Sender
+from corolistener.errors import RequestRefused
+from corolistener.host.threads import detached
+from corolistener.wire import ports
+from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
+
+SHARE = 0.2
+"""Maximum fraction of the event loop's time for packets and events."""
+WINDOW = 384 * 1024
+"""Maximum bytes of client data in flight, summed over all members. The limit bounds the time that a heartbeat is queued behind
+client data. Each member may always send one message, even if that exceeds the limit."""
+PACKET = 64 * 1024
+ENTRY_COST = 256
+"""Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
+AGAIN_S, KNOWN_S = 0.2, 3.0
+TAKEOVER_S = 0.01
+"""Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
+
+
+def no_corosync() -> RequestRefused:
+    """Return the error that a request gets while this node is not in a ring."""
+    return RequestRefused("no-corosync", "this node is not in a ring; `corolistener status` shows why")
+
+
+def disallowed() -> RequestRefused:
+    """Return the error that a request gets while this node is quarantined (disallowed)."""
+    return RequestRefused("disallowed", "this node is disallowed; try again after the next STATECHANGE")
+
+
+class Entry(NamedTuple):
+    """An entry in the send queue.
+
+    - `content`: either an item to send, or the list of this node's bound ports (one byte per port).
+    - `done`: is called with None after delivery, or with a RequestRefused on failure.
+    """
+
+    content: Item | bytes
+    done: Callable[[RequestRefused | None], None] = lambda refusal: None
+    size: int = ENTRY_COST
+
+
+class PortRing:
+    """Sends and receives the packets for ports and barriers.
+
+    - `outlook`: returns the current cluster state as local programs see it.
+    - `say`: writes to the log.
+    - `on_outcome`: callbacks that receive each `Outcome` that results from a packet or from a change of the CPG group.
+    """
+
+    def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
+        self.me, self.outlook, self._say = me, outlook, say
+        self.table, self.turns = PortTable(me), Turns(SHARE)
+        self.on_outcome: list[Callable[[Outcome], None]] = []
+        self._handle: cpg.Cpg | None = None
+        self._sender: Sender | None = None
+        self._wanted, self._lost = asyncio.Event(), asyncio.Event()
+        self._unsent: deque[Entry] = deque()
+        self._in_flight: deque[list[Entry]] = deque()
+        self._unsent_bytes = self._in_flight_bytes = 0
+        self._received: deque[cpg.Value] = deque()
+        self._due: deque[Callable[[], None]] = deque()
+        self._waiters: StepCallbacks = []
+        """Callbacks that wake the requests waiting in known(). They run when the cluster state or the port table changes."""
+        self._ports = b""
+        self._announced: tuple[int, bool] | None = None
+        self._told_bad = False
+
+    def put(self, entry: Entry) -> None:
+        """Append an entry to the send queue."""
+        self._unsent.append(entry)
+        self._unsent_bytes += entry.size
+        self.turns.add(self._send)
+
+    def later(self, work: Callable[[], None]) -> None:
+        """Schedule `work` to run after all earlier outcomes have been handled.
+
+        Each callback gets its own time slice, because sending one event to a thousand subscribers takes a whole slice.
+        """
+        self._due.append(work)
+        self.turns.add(self._receive)
+
+    def changed(self, outlook: Outlook) -> None:
+        """Handle a change of the cluster state: connect or disconnect, and pause client traffic for TAKEOVER_S."""
+        self._wake()
+        if outlook.connected:
+            self._wanted.set()
+        else:
+            self._wanted.clear()
+            self._lost.set()
+        self.turns.pause(TAKEOVER_S)
+        self.turns.add(self._send)
+
+    async def known(self) -> Outlook:
+        """Wait up to KNOWN_S seconds for all daemons to report their ports, then return the cluster state.
+
+        Raises RequestRefused if this node is not in a ring.
+        """
+        await until(self._waiters, self._all_reported, KNOWN_S)
+        outlook = self.outlook()
+        if not outlook.ring:
+            raise no_corosync()
+        return outlook
+
+    def _all_reported(self) -> bool:
+        outlook = self.outlook()
+        return outlook.settled and self.table.ports.keys() >= set(outlook.present)
+
+    def _wake(self) -> None:
+        for callback in self._waiters:
+            callback()
+
+    async def keep_connected(self) -> None:
+        """Keep this node in the CPG group for ports as long as it is in the daemons' CPG group. Runs until cancelled."""
+        while True:
+            await self._wanted.wait()
+            self._lost = asyncio.Event()
+            with contextlib.suppress(CsError):  # daemon/ring/membership logs the loss of corosync
+                await self._live(await detached(_joined))
+            await asyncio.sleep(AGAIN_S)
+
+    async def _live(self, handle: cpg.Cpg) -> None:
+        loop, lost = asyncio.get_running_loop(), self._lost
+
+        def failed(error: Exception) -> None:
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
+                loop.call_soon_threadsafe(lost.set)
+
+        sender = Sender(handle.mcast, failed)
+        sender.start()
+        # Give the sender thread the event loop's priority, so that the sender is not preempted while it holds the GIL.
+        with contextlib.suppress(OSError):
+            os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
+        self._handle, self._sender = handle, sender
+        self.turns.add(self._receive)
+        try:
+            await lost.wait()
+        finally:
+            loop.remove_reader(handle.fileno())
+            self._handle = self._sender = None
+        self._received.clear()
+        self._report(self.table.regroup((), False))
+        self.table = PortTable(self.me)
+        while self._in_flight:
+            self._landed(no_corosync())
+        await detached(sender.stop)
+        await detached(handle.close)
+
+    # Sending to the ring
+
+    def _send(self) -> None:
+        """Send one packet if the send window has room. Sends nothing until it is known whether this node is quarantined."""
+        outlook = self.outlook()
+        if not outlook.connected:
+            for entry in self._take(PACKET):
+                entry.done(no_corosync())
+        elif self._sender is None or not outlook.settled or outlook.ring != self.table.ring:
+            return
+        else:
+            state = outlook.ring, self.me not in outlook.disallowed
+            room = WINDOW // max(3, len(self.table.members)) - self._in_flight_bytes
+            if self._in_flight and (self._unsent_bytes < PACKET or room < max(PACKET, self._unsent[0].size)):
+                return  # as in Nagle's algorithm, send only full packets while another packet is in flight
+            if self._unsent or state != self._announced:
+                self._announced = state
+                self._multicast(self._sender, *state, self._take(min(room, PACKET)))
+        if self._unsent:
+            self.turns.add(self._send)
+
+    def _take(self, room: int) -> list[Entry]:
+        """Dequeue and return the entries for one packet.
+
+        A change of the bound ports always starts a new packet, because receivers apply a packet's port list before its items.
+        """
+        taken: list[Entry] = []
+        while self._unsent:
+            entry = self._unsent[0]
+            if taken and (entry.size > room or isinstance(entry.content, bytes)):
+                break
+            if isinstance(entry.content, bytes):
+                self._ports = entry.content
+            room -= entry.size
+            self._unsent_bytes -= entry.size
+            taken.append(self._unsent.popleft())
+        return taken
+
+    def _multicast(self, sender: Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
+        sent = [Entry(self._ports)]
+        items: list[Item] = []
+        for entry in entries:
+            if not allowed and isinstance(entry.content, Messages | Reached):
+                entry.done(disallowed())
+                continue
+            sent.append(entry)
+            match items[-1] if items else None, entry.content:
+                case Messages() as last, Messages() as new if (last.port, last.to, last.uid) == (new.port, new.to, new.uid):
+                    last.data += new.data
+                case _, (Messages() | Reached() | Withdrawn()) as item:
+                    items.append(item)
+                case _:
+                    pass
+        self._in_flight.append(sent)
+        self._in_flight_bytes += sum(entry.size for entry in sent)
+        if not sender.put(ports.encode(Packet(ring, allowed, self._ports, items))):
+            self._lost.set()
+
+    def _landed(self, refusal: RequestRefused | None) -> None:
+        """Mark the oldest packet in flight as finished.
+
+        The clients that sent the packet's messages are notified only after the local listeners have received these messages.
+        """
+        entries = self._in_flight.popleft()
+        self._in_flight_bytes -= sum(entry.size for entry in entries)
+
+        def report() -> None:
+            for entry in entries:
+                entry.done(refusal)
+
+        self.later(report)
+        self.turns.add(self._send)
+
+    # Receiving from the ring
+
+    def _readable(self, descriptor: int) -> None:
+        asyncio.get_running_loop().remove_reader(descriptor)
+        self.turns.add(self._receive)
+
+    def _receive(self) -> None:
+        """Process one received item, or run one pending callback.
+
+        New data is read from corosync only after all earlier data has been passed to the clients.
+        """
+        if not self._due and not self._received and not self._dispatch():
+            return
+        self.turns.add(self._receive)
+        if not self._due:
+            self._apply(self._received.popleft())
+        if self._due:
+            self._due.popleft()()
+
+    def _dispatch(self) -> bool:
+        if self._handle is None:
+            return False
+        try:
+            self._received.extend(self._handle.dispatch())
+        except CsError:
+            self._lost.set()
+            return False
+        if not self._received:
+            asyncio.get_running_loop().add_reader(self._handle.fileno(), self._readable, self._handle.fileno())
+        return bool(self._received)
+
+    def _apply(self, value: cpg.Value) -> None:
+        match value:
+            case cpg.Delivered(_, node, pid, data):
+                if (packet := ports.decode(data)) is not None:
+                    self._report(self.table.apply(node, packet))
+                elif not self._told_bad:
+                    self._told_bad = True
+                    self._say("ports-bad-packet", node=node, pid=pid)
+                if (node, pid) == (self.me, os.getpid()) and self._in_flight:
+                    self._landed(None)
+                return
+            case cpg.GroupChanged(_, members, _, joined):
+                self._report(self.table.regroup({each.node for each in members}, bool(joined)))
+            case cpg.RingChanged(ring, _):
+                self.table.ring = ring.seq
+        self._announced, self._told_bad = None, False
+        self.turns.pause(TAKEOVER_S)
+        self.turns.add(self._send)
+
+    def _report(self, outcomes: list[Outcome]) -> None:
+        self._wake()
+        for outcome in outcomes:
+            self.later(partial(self._hand_over, outcome))
+
+    def _hand_over(self, outcome: Outcome) -> None:
+        for callback in self.on_outcome:
+            callback(outcome)
+
+
+def _joined() -> cpg.Cpg:
+    """Connect to corosync, join the CPG group, and return the handle. Blocks. Raises CsError."""
+    handle = cpg.Cpg()
+    try:
+        handle.join(ports.GROUP)
+    except CsError:
+        handle.close()
+        raise
+    return handle

@@ -1,0 +1,169 @@
+"""Handles the messages that local programs send to ports, and `bind`, `unbind`, `listeners` and `flush` (docs/client.md)."""
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+from functools import partial
+
+from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
+from corolistener.daemon.programs.port_ring import ENTRY_COST, Entry, PortRing, disallowed
+from corolistener.daemon.programs.port_table import Arrived, Outcome, PortChanged
+from corolistener.errors import RequestRefused
+from corolistener.wire.control.frames import CLIENT, RING_S
+from corolistener.wire.control.programs import message_of, name_in, port_in
+from corolistener.wire.ports import Messages
+
+AHEAD = 256 * 1024
+"""Limit for undelivered messages in bytes. Above this limit, the daemon stops reading from the sessions that send messages.
+Messages from root are counted separately."""
+AHEAD_MOST = 16 << 20
+"""Hard limit for undelivered messages in bytes. Above this limit, new messages are refused. Each session can exceed AHEAD by
+only one message, so it takes hundreds of senders to reach the hard limit."""
+
+
+@dataclass(slots=True)
+class _Stream:
+    """Counts the messages that one session has sent.
+
+    `refusal` holds the error of a failed send. While an error is stored, new messages are dropped. The next `flush` request
+    returns the error to the program and clears `refusal`.
+    """
+
+    taken: int = 0
+    ended: int = 0
+    refusal: RequestRefused | None = None
+    moved: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Ports:
+    """Handles the requests and messages for ports. The constructor registers the requests in `sessions`."""
+
+    def __init__(self, sessions: Sessions, ring: PortRing) -> None:
+        self._sessions, self._ring = sessions, ring
+        self._owners: dict[int, Session] = {}
+        self._streams: dict[Session, _Stream] = {}
+        self._ahead: Counter[bool] = Counter()
+        sessions.register("bind", self._bind)
+        sessions.register("unbind", self._unbind)
+        sessions.register("listeners", self._listeners)
+        sessions.register("flush", self._flush)
+        sessions.send = self._send
+        sessions.on_close.append(self._closed)
+        ring.on_outcome.append(self._happened)
+
+    async def _bind(self, request: Request) -> Frame:
+        session, port = request.session, port_in(request.args)
+        if "name" in request.args:
+            session.name = name_in(request.args)
+        if self._ring.me in (await self._ring.known()).disallowed:
+            raise disallowed()
+        if (owner := self._owners.get(port)) is not None:
+            raise RequestRefused("address-in-use", f"port {port} is bound by {owner.name or 'a program'}, pid {owner.peer.pid}")
+        self._owners[port] = session
+        session.ports.add(port)
+        try:
+            await _in_time(self._announce())
+        except RequestRefused:
+            self._release(session, {port})
+            raise
+        return {}
+
+    async def _unbind(self, request: Request) -> Frame:
+        port = port_in(request.args)
+        if port not in request.session.ports:
+            raise RequestRefused("not-bound", f"this session has not bound port {port}")
+        await _in_time(self._release(request.session, {port}))
+        return {}
+
+    def _closed(self, session: Session) -> None:
+        self._streams.pop(session, None)
+        if session.ports:
+            self._release(session, session.ports)
+
+    def _release(self, session: Session, ports: set[int]) -> asyncio.Future[RequestRefused | None]:
+        for port in ports & session.ports:
+            del self._owners[port]
+            session.ports.remove(port)
+        return self._announce()
+
+    def _announce(self) -> asyncio.Future[RequestRefused | None]:
+        done: asyncio.Future[RequestRefused | None] = asyncio.get_running_loop().create_future()
+        self._ring.put(Entry(bytes(sorted(self._owners)), done.set_result))
+        return done
+
+    async def _listeners(self, request: Request) -> Frame:
+        port = port_in(request.args)
+        members = (await self._ring.known()).members
+        return {"nodes": [node for node in members if self._ring.table.listens(node, port)]}
+
+    def _send(self, session: Session, frame: Frame) -> None:
+        stream = self._streams.get(session) or self._streams.setdefault(session, _Stream())
+        if stream.refusal is not None:
+            return
+        privileged = session.peer.privileged
+        try:
+            message = message_of(frame)
+            if session.peer.socket != CLIENT:
+                raise RequestRefused("not-permitted", "sending messages requires the client socket: use connect()")
+            if self._ahead[privileged] > AHEAD_MOST:
+                raise RequestRefused("busy", "too many messages from this node are queued for the ring; try again later")
+        except RequestRefused as refusal:
+            _refuse(session, stream, refusal)
+            return
+        size = len(message.data) + ENTRY_COST
+        stream.taken += 1
+        self._ahead[privileged] += size
+        session.paused = self._ahead[privileged] > AHEAD
+        item = Messages(message.send, message.node, session.peer.uid, [message.data])
+        self._ring.put(Entry(item, partial(self._sent, session, stream, size), size))
+
+    def _sent(self, session: Session, stream: _Stream, size: int, refusal: RequestRefused | None) -> None:
+        privileged = session.peer.privileged
+        self._ahead[privileged] -= size
+        stream.ended += 1
+        stream.moved.set()
+        if refusal is not None and stream.refusal is None:
+            _refuse(session, stream, refusal)
+        if session.paused and (stream.ended == stream.taken or self._ahead[privileged] < AHEAD):
+            session.paused = False
+            session.wake()
+
+    async def _flush(self, request: Request) -> Frame:
+        stream = self._streams.get(request.session, _Stream())
+        taken = stream.taken
+        try:
+            async with asyncio.timeout(RING_S):
+                while stream.ended < taken:
+                    stream.moved.clear()
+                    await stream.moved.wait()
+        except TimeoutError:
+            raise _late() from None
+        refusal, stream.refusal = stream.refusal, None
+        if refusal is not None:
+            raise refusal
+        return {}
+
+    def _happened(self, outcome: Outcome) -> None:
+        if isinstance(outcome, PortChanged):
+            kind = "PORTOPENED" if outcome.opened else "PORTCLOSED"
+            self._sessions.publish({"event": kind, "node": outcome.node, "port": outcome.port})
+        elif isinstance(outcome, Arrived) and (owner := self._owners.get(outcome.messages.port)) is not None:
+            node, messages = outcome
+            owner.push({"event": "MESSAGES", "port": messages.port, "node": node, "uid": messages.uid, "data": messages.data})
+
+
+def _refuse(session: Session, stream: _Stream, refusal: RequestRefused) -> None:
+    stream.refusal = refusal
+    session.push({"event": "SEND_REFUSED", "code": refusal.code, "reason": refusal.why})
+
+
+async def _in_time(done: asyncio.Future[RequestRefused | None]) -> None:
+    await asyncio.wait([done], timeout=RING_S)
+    if (refusal := done.result() if done.done() else _late()) is not None:
+        raise refusal
+
+
+def _late() -> RequestRefused:
+    return RequestRefused(
+        "timeout", f"the ring has not delivered the data within {RING_S:g} s; `corolistener status` shows why"
+    )

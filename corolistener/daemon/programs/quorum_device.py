@@ -1,0 +1,148 @@
+"""Requests that let a program act as this node's quorum device, through votequorum's qdevice calls (docs/client.md)."""
+
+import asyncio
+import select
+import time
+from collections.abc import Callable
+from functools import partial
+
+from corolistener.corosync import votequorum
+from corolistener.corosync.errors import Access, CsError, Exist, MessageError, TryAgain
+from corolistener.corosync.values import RingId
+from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
+from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.errors import RequestRefused
+from corolistener.host.threads import started
+from corolistener.wire.control.arguments import yes_in
+from corolistener.wire.control.programs import device_frame, device_in
+
+CALL_S, AGAIN_S = 30.0, 0.02
+Call = Callable[[VoteQuorum], Frame]
+
+
+class QuorumDevice:
+    """Handles the quorum device requests of local programs.
+
+    The device is registered in corosync, so the registration outlives both the program's session and the daemon.
+    """
+
+    def __init__(self, sessions: Sessions) -> None:
+        self._free = asyncio.Lock()
+        self._ring: RingId | None = None
+        """The ring id at the last poll or registration. The program decides its next vote while this or a newer ring exists."""
+        sessions.register("quorum-device", lambda request: self._call(_described))
+        sessions.register("quorum-device-register", self._register)
+        sessions.register("quorum-device-poll", self._poll)
+        sessions.register("quorum-device-unregister", lambda request: self._call(_unregister))
+
+    async def _call(self, call: Call) -> Frame:
+        """Run `call` in a thread, one call at a time.
+
+        The lock is held until the thread ends, even after a timeout, so that threads do not pile up if corosync hangs.
+        """
+        try:
+            async with asyncio.timeout(CALL_S):
+                await self._free.acquire()
+                running = asyncio.wrap_future(started(partial(_connected, call)))
+                running.add_done_callback(lambda _: self._free.release())
+                result = await asyncio.shield(running)
+        except TimeoutError:
+            raise RequestRefused("no-corosync", f"corosync has not answered for {CALL_S:g} s") from None
+        if isinstance(result, RequestRefused):
+            raise result
+        return result
+
+    async def _register(self, request: Request) -> Frame:
+        name, votes = device_in(request.args)
+
+        def register(handle: VoteQuorum) -> Frame:
+            info = handle.getinfo(0)
+            if not info.qdevice_votes:
+                raise _not_configured()
+            if votes not in (None, info.qdevice_votes):
+                why = f"corosync.conf gives the device {info.qdevice_votes} votes, not {votes}: see quorum.device.votes"
+                raise RequestRefused("bad-request", why)
+            try:
+                handle.qdevice_register(name)
+            except Exist:
+                raise RequestRefused("address-in-use", f"the cluster's quorum device is {info.qdevice_name}") from None
+            except Access:
+                raise _not_configured() from None
+            self._ring = _nodelist(handle).ring
+            return {}
+
+        return await self._call(register)
+
+    async def _poll(self, request: Request) -> Frame:
+        alive = yes_in(request.args, "alive")
+
+        def poll(handle: VoteQuorum) -> Frame:
+            name = _name(handle)
+            before, self._ring = self._ring, _nodelist(handle).ring
+            # Ignore a vote that was decided before the ring changed: after a partition, such a vote could make both sides
+            # quorate.
+            if alive and before != self._ring:
+                return {"counted": False}
+            try:
+                handle.qdevice_poll(name, alive, self._ring)
+            except MessageError:  # the ring has changed again
+                return {"counted": False}
+            return {"counted": True}
+
+        return await self._call(poll)
+
+
+def _connected(call: Call) -> Frame | RequestRefused:
+    """Run `call` on a new votequorum connection, and retry while corosync is busy.
+
+    A RequestRefused is returned instead of raised: if the client has disconnected, no task is left to retrieve an exception.
+    """
+    end = time.monotonic() + CALL_S
+    while True:
+        try:
+            with VoteQuorum() as handle:
+                return call(handle)
+        except RequestRefused as refusal:
+            return refusal
+        except CsError as error:
+            if not isinstance(error, TryAgain) or time.monotonic() > end:
+                return RequestRefused("no-corosync", str(error))
+            time.sleep(AGAIN_S)
+
+
+def _nodelist(handle: VoteQuorum) -> NodelistChanged:
+    """Ask votequorum for the current ring.
+
+    The ring id in the core can be stale: corosync does not report a new ring to the core while votequorum waits for the quorum
+    device to poll.
+    """
+    handle.trackstart(changes=False)
+    while select.select([handle], [], [], CALL_S)[0]:
+        for value in handle.dispatch():
+            if isinstance(value, votequorum.NodelistChanged):
+                return value
+    raise RequestRefused("no-corosync", "corosync does not report its ring")
+
+
+def _name(handle: VoteQuorum) -> str:
+    info = handle.getinfo(0)
+    if Flag.QDEVICE_REGISTERED not in info.flags:
+        raise RequestRefused("no-device", "this node has no quorum device: register one first")
+    return info.qdevice_name
+
+
+def _unregister(handle: VoteQuorum) -> Frame:
+    handle.qdevice_unregister(_name(handle))
+    return {}
+
+
+def _described(handle: VoteQuorum) -> Frame:
+    info = handle.getinfo(0)
+    if Flag.QDEVICE_REGISTERED not in info.flags:
+        return {"device": None}
+    alive, voting = Flag.QDEVICE_ALIVE in info.flags, Flag.QDEVICE_CAST_VOTE in info.flags
+    return device_frame(info.qdevice_name, info.qdevice_votes, alive, voting, _nodelist(handle).nodes)
+
+
+def _not_configured() -> RequestRefused:
+    return RequestRefused("not-configured", "corosync runs without a quorum device: set quorum.device.model and .votes")

@@ -1,0 +1,52 @@
+"""Sets up the services for local programs: events, ports, barriers, the quorum device and notify.d."""
+
+from collections.abc import Coroutine
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from corolistener.core.status.outlook import Outlook
+from corolistener.daemon.control.sessions import Sessions
+from corolistener.daemon.node.node import Node
+from corolistener.daemon.process.clock import now
+from corolistener.daemon.programs.barriers import Barriers
+from corolistener.daemon.programs.notify import Notify
+from corolistener.daemon.programs.port_ring import PortRing
+from corolistener.daemon.programs.ports import Ports
+from corolistener.daemon.programs.quorum_device import QuorumDevice
+from corolistener.settings.schema import PATH
+from corolistener.wire.control.status import events
+
+
+class Services:
+    """The services for local programs. They never change the core's state, and the core does not depend on them."""
+
+    def __init__(self, node: Node, sessions: Sessions) -> None:
+        self._node, self._sessions = node, sessions
+        self._outlook = Outlook()
+        self._ring = PortRing(node.config.me, self._look, node.log.say)
+        self._barriers = Barriers(sessions, self._ring)
+        self._notify = Notify(Path(node.settings.path or PATH).absolute().with_name("notify.d"), node.log.say)
+        Ports(sessions, self._ring)
+        QuorumDevice(sessions)
+        sessions.on_publish.append(self._notify.add)
+        node.stepped.append(self._look)
+
+    def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
+        """Return the permanent background coroutines of these services, by name."""
+        return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
+
+    def _look(self) -> Outlook:
+        """Return the cluster state as local programs see it.
+
+        If the state has changed, events are queued for later, so that sending them to subscribers does not delay a takeover.
+        """
+        old, pump = self._outlook, self._node.pump
+        new = self._node.core.outlook(now(), old) if pump.broken is None else Outlook(version=old.version)
+        if new != old:
+            self._outlook = new
+            self._ring.changed(new)
+            self._ring.later(partial(self._barriers.changed, old, new))
+            for event in events(old, new):
+                self._ring.later(partial(self._sessions.publish, event))
+        return new

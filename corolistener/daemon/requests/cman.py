@@ -1,0 +1,20 @@
+"""Sets up the handlers for the requests that replace cman_tool (docs/cman.md)."""
+
+from corolistener.daemon.control.sessions import Sessions
+from corolistener.daemon.requests.debugging import Debugging
+from corolistener.daemon.requests.operators import Operators
+from corolistener.daemon.requests.roster import RosterRequests
+from corolistener.daemon.requests.shutdown import Shutdown
+from corolistener.daemon.requests.votes import VoteRequests
+
+
+def serve(operators: Operators, sessions: Sessions) -> Shutdown:
+    """Register the requests that replace cman_tool, and return the `Shutdown` object.
+
+    The caller must run `Shutdown.tracker` and await `Shutdown.finished()`.
+    """
+    node = operators.node
+    shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change))
+    RosterRequests(node, sessions, node.config_file.versions.read, shutdown.begun)
+    Debugging(node, sessions)
+    return shutdown

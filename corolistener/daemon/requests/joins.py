@@ -1,0 +1,172 @@
+"""Checks machines that run `corolistener join`, and adds them to the nodelist (docs/decisions/0023).
+
+If joining would harm the cluster or the machine, the request is refused before anything changes. The error message explains how
+to fix the problem. This module also removes nodes that have left with `corolistener leave --remove`.
+"""
+
+import asyncio
+import subprocess
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.edits import AddNode, Change, RemoveNode
+from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.daemon.process.waiting import until
+from corolistener.effects.config import corosync_check
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host.local_node import node_here
+from corolistener.host.resolver import address_of
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId
+from corolistener.wire.pull import Newcomer
+
+if TYPE_CHECKING:
+    from corolistener.daemon.node.node import Node
+
+NODES_MOST = 16
+"""Maximum number of nodes that can be added with one join token."""
+CLOCK_S = 10.0
+"""Maximum clock difference in seconds. With a larger difference, logs cannot be compared, and certificates may be refused."""
+COMING_S = 60.0
+"""Maximum seconds that a join waits for the previously added node to become a member. A node that is listed but not yet a
+member increases the expected votes, but does not vote."""
+LEFT_S = 10.0
+"""Maximum seconds to wait for a node to disappear from the ring after the node has reported that it left."""
+
+
+class Newcomers:
+    """Adds joining machines to the cluster, one at a time.
+
+    The callback `change` changes corosync.conf on all nodes, and can raise RequestRefused.
+    """
+
+    def __init__(self, node: "Node", change: Callable[[Change], Awaitable[object]]) -> None:
+        self._node, self._change = node, change
+        self._turn = asyncio.Lock()
+        self._added = set[NodeId]()
+        """The nodes that this daemon process has added to the nodelist. A failed `join` may remove only these nodes."""
+        self._coming: tuple[NodeId, float] | None = None
+        """The last node that was added, and a deadline. Until the deadline, the next join waits for that node to become a
+        member."""
+
+    async def admit(self, newcomer: Newcomer, adds: bool) -> None:
+        """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.
+
+        Raises RequestRefused if the machine cannot join.
+        """
+        if why := clocks_differ(newcomer, time.time()) or await detached(partial(versions_differ, newcomer)):
+            raise RequestRefused("unfit", why)
+        if await self._place(newcomer) is not None:
+            return
+        if not adds:
+            why = "no address of this machine is in the nodelist, and this token cannot add nodes: run `node add` first"
+            raise RequestRefused("no-place", why)
+        async with self._turn:
+            await self._arrived()
+            await self._change(AddNode(",".join(newcomer.ring), name=newcomer.name))
+            place = await self._listed(newcomer)
+            self._added.add(place)
+            self._coming = place, time.monotonic() + COMING_S
+
+    async def dismiss(self, node: NodeId, added: bool) -> None:
+        """Remove a node from the nodelist if it is listed. Raises RequestRefused, for example if the node may still run VMs.
+
+        If `added` is True, only a node that `admit` has added can be removed. This protects nodes that an operator added.
+        """
+        if added and node not in self._added:
+            raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
+        await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
+        async with self._turn:
+            if (await detached(self._facts)).node(node) is not None:
+                await self._change(RemoveNode(node))
+            self._added.discard(node)
+            if self._coming is not None and self._coming[0] == node:
+                self._coming = None
+
+    def _in_ring(self, node: NodeId) -> bool:
+        return any(each.id == node and each.joined for each in self._node.status().nodes)
+
+    def _is_member(self, node: NodeId) -> bool:
+        return any(each.id == node and each.member for each in self._node.status().nodes)
+
+    async def _listed(self, newcomer: Newcomer) -> NodeId:
+        """Wait until the local corosync.conf lists the machine, and return the machine's node id.
+
+        The wait is needed because other nodes may store the new file earlier than this node.
+        """
+
+        def replaced() -> bool:
+            return self._node.core.files().own.id != seen
+
+        while True:
+            seen = self._node.core.files().own.id
+            if (place := await self._place(newcomer)) is not None:
+                return place
+            await until(self._node.stepped, replaced, None)
+
+    async def _place(self, newcomer: Newcomer) -> NodeId | None:
+        """Return the joining machine's node id, or None if the machine is not in the nodelist.
+
+        Raises RequestRefused if the machine's addresses or name conflict with the nodelist.
+        """
+        facts = await detached(self._facts)
+        own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
+        place = await detached(partial(node_here, facts.nodes, own))
+        if place is not None and self._in_ring(place):
+            why = f"node {place} has an address of this machine, and is running: give this machine an address of its own"
+            raise RequestRefused("address-in-use", why)
+        if why := misplaced(newcomer, facts, place):
+            raise RequestRefused("unfit", why)
+        return place
+
+    def _facts(self) -> Facts:
+        try:
+            return read_facts(parse(self._node.config_file.versions.read()))
+        except ConfigError as error:
+            raise RequestRefused("no-file", str(error)) from None
+
+    async def _arrived(self) -> None:
+        """Wait at most COMING_S seconds for the most recently added node to become a member."""
+        if self._coming is not None:
+            node, end = self._coming
+            await until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())
+        self._coming = None
+
+
+def clocks_differ(newcomer: Newcomer, now: float) -> str:
+    """Return an error text if the new machine's clock differs too much, else "". `now`: wall clock in seconds."""
+    ahead = newcomer.clock_ms / 1000 - now
+    if abs(ahead) <= CLOCK_S:
+        return ""
+    return f"its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} this node's: synchronise both (NTP)"
+
+
+def versions_differ(newcomer: Newcomer) -> str:
+    """Return an error text if the new machine's corosync has a different major or minor version, else ""."""
+    try:
+        ours = corosync_check.version()
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    if ours is None or newcomer.corosync.split(".")[:2] == [str(number) for number in ours[:2]]:
+        return ""
+    shown = ".".join(map(str, ours))
+    return f"it has corosync {newcomer.corosync}, but the cluster has {shown}: install the same version on all nodes"
+
+
+def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
+    """Return an error text if the new machine has the name of another node or the wrong number of links, else "".
+
+    The name matters because corosync searches the nodelist for its own host name first, and only then for its addresses.
+    """
+    names = {newcomer.name, newcomer.name.partition(".")[0]}
+    for node in facts.nodes:
+        if node.nodeid != place and names & {node.name, *node.addresses}:
+            mend = "change it with `hostnamectl set-hostname NAME`"
+            return f"its host name {newcomer.name} is the name of node {node.nodeid}, so corosync would confuse the two: {mend}"
+    links = len(facts.nodes[0].addresses) if facts.nodes else 1
+    if place is None and len(newcomer.ring) != links:
+        return f"each node of this cluster has {links} ring addresses, one for each link: join with --address A,B"
+    return ""

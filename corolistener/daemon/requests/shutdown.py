@@ -1,0 +1,195 @@
+"""The staged shutdown of this node: local programs vote, the node leaves gracefully, and corosync stops.
+
+A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: docs/cman.md and decisions/0041.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Coroutine
+from typing import Any
+
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.events import LeaveAsked
+from corolistener.core.status import vote_plans
+from corolistener.corosync.errors import Busy, CsError
+from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.node.node import Node
+from corolistener.daemon.requests.shutdown_vote import Ballot
+from corolistener.daemon.requests.votes import VoteRequests
+from corolistener.daemon.ring import shutdown_tracker
+from corolistener.errors import CorolistenerError, EffectError, RequestRefused
+from corolistener.host import systemd
+from corolistener.host.threads import detached
+from corolistener.wire.control.cman import Veto, leave_frame, leave_in
+
+VOTE_SHARE = 0.6
+"""The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
+applies only if corosync initiates the shutdown."""
+END_S, FLUSH_S = 30.0, 0.1
+"""Durations in seconds that apply after the graceful leave. END_S is the timeout for corosync to stop. FLUSH_S is a pause that
+lets the last answers reach the clients."""
+NAMES_MOST = 5
+STAYS = "corosync keeps running, and this node rejoins after corolistener has restarted"
+
+
+class Shutdown:
+    """Runs the staged shutdown of this node, one attempt at a time. `departing` is set when the graceful leave begins."""
+
+    def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
+        self._node, self._votes = node, votes
+        self._ballot = Ballot(sessions)
+        self.tracker = shutdown_tracker.Tracker(self._corosync_asks)
+        self.departing = False
+        self._turn = asyncio.Lock()
+        self._tasks = set[asyncio.Task[object]]()
+        sessions.register("leave", self._leave)
+
+    def begun(self) -> bool:
+        """Return whether a vote on a shutdown is in progress, or this node is leaving the cluster for any reason."""
+        return self._turn.locked() or self._node.core.leaving
+
+    async def finished(self) -> None:
+        """Wait until this node has left the cluster, so that the process may exit.
+
+        In a staged shutdown, also wait until corosync has answered the request to stop.
+        """
+        await self._node.left.wait()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=END_S)
+            await asyncio.sleep(FLUSH_S)
+
+    def _start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[object]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    # The request `leave`
+
+    async def _leave(self, request: Request) -> Frame:
+        removed, forced, drain, wait = leave_in(request.args)
+        if self.begun():
+            raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
+        if self._node.pump.broken is not None:
+            raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
+        wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
+        if wanted:
+            # Validate the new quorum votes first, so that programs do not prepare for a shutdown that is then refused.
+            vote_plans.steps(self._votes.changeable(), wanted)
+        async with self._turn:
+            try:
+                overruled = await self._vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)
+                if wanted:
+                    await self._votes.assign(wanted, request.progress)
+            except (CorolistenerError, asyncio.CancelledError) as error:
+                self._cancel(str(error) or "the request was withdrawn")
+                raise
+        request.progress({"code": "leaving"})
+        self._depart()
+        ending = self._start(self._end_corosync(forced))
+        if wait and (why := await asyncio.shield(ending)):
+            raise RequestRefused("vetoed", str(why))
+        return leave_frame(overruled)
+
+    async def _end_corosync(self, forced: bool) -> str:
+        """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
+        if not await self._left():
+            return self._cancel(f"the daemon was restarted: {STAYS}")
+        try:
+            await self.tracker.stop_corosync(forced)
+        except CsError as error:
+            why = "another program that uses corosync does not agree" if isinstance(error, Busy) else error
+            return self._cancel(f"{why}: {STAYS}")
+        await self._stop_units()
+        return ""
+
+    # A shutdown that corosync initiates
+
+    def _corosync_asks(self, forced: bool) -> None:
+        self._start(self._answer_corosync(forced))
+
+    async def _answer_corosync(self, forced: bool) -> None:
+        if not await detached(shutdown_tracker.vote_is_open):
+            return
+        if forced and await detached(systemd.stops_corosync):
+            # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree to the shutdown, but keep the
+            # daemon running: if the daemon itself stopped corosync because of a missing link, the daemon must start corosync
+            # again later.
+            await self.tracker.reply(True)
+            return
+        if self.begun():
+            await self.tracker.reply(False)
+            return
+        async with self._turn:
+            limit_ms = await detached(shutdown_tracker.timeout_ms)
+            try:
+                await self._vote(min(self._node.settings.control.shutdown_timeout_ms, int(limit_ms * VOTE_SHARE)), forced)
+            except RequestRefused as refused:
+                self._cancel(str(refused))
+            else:
+                await self._agree(limit_ms)
+                return
+        await self.tracker.reply(False)
+
+    async def _agree(self, limit_ms: int) -> None:
+        """Leave the cluster gracefully, then agree to corosync's shutdown."""
+        if not await detached(shutdown_tracker.vote_is_open):
+            self._cancel("corosync has cancelled the shutdown")
+            return
+        if self._own_veto(drain=False) or self._node.pump.broken is not None:
+            # There is no time for a graceful leave. The daemon keeps running, and suspends its VMs as if corosync had crashed.
+            await self.tracker.reply(True)
+            return
+        self._depart()
+        await self.tracker.reply(await self._left())
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.tracker.gone.wait(), limit_ms / 1000 + 1)
+        if self.tracker.gone.is_set():
+            await self._stop_units()
+        else:
+            self._cancel(f"another program that uses corosync does not agree, or the graceful leave took too long: {STAYS}")
+
+    # Stages shared by `leave` and by a shutdown that corosync initiates
+
+    async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
+        """Hold the vote on a shutdown. If a program vetoes, raise RequestRefused, or return the vetoes if `forced` is True."""
+        self._node.log.say("shutdown-asked", forced=forced, removed=removed)
+        vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
+        vetoes += self._own_veto(drain)  # check again: a VM may have moved to this node during the vote
+        who = "; ".join(map(str, vetoes))
+        if vetoes and not forced:
+            raise RequestRefused("vetoed", f"the shutdown is refused by {who}; --force overrules that")
+        self._node.log.say("shutdown-agreed", overruled=who or "none")
+        return vetoes
+
+    def _own_veto(self, drain: bool) -> list[Veto]:
+        names = self._node.core.vms_in_the_way(drain)
+        shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
+        reason = f"managed VMs are here ({shown}): run `corolistener drain {self._node.config.me}` first"
+        return [Veto("corolistener", os.getpid(), reason)] if names else []
+
+    def _cancel(self, why: str) -> str:
+        self._node.log.say("shutdown-cancelled", why=why)
+        self._ballot.cancel(why)
+        return why
+
+    def _depart(self) -> None:
+        # If SIGTERM has already started the leave, do not send LeaveAsked again: the node would stop waiting until its VMs are
+        # gone.
+        if not self._node.core.leaving:
+            self.departing = True
+            self._node.take([LeaveAsked()])
+
+    async def _left(self) -> bool:
+        """Wait until this node has left the cluster. Return False if the daemon is only exiting for a restart."""
+        await self._node.left.wait()
+        return self._node.status().mode == Mode.LEFT.value
+
+    async def _stop_units(self) -> None:
+        """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""
+        try:
+            if "INVOCATION_ID" in os.environ and await detached(systemd.systemd):
+                await detached(systemd.stop_soon)
+        except EffectError as error:
+            self._node.log.say("closing", why=error)

@@ -1,0 +1,68 @@
+"""Lets local programs vote on a shutdown of this node. The rules are in docs/cman.md, "Staged shutdown"."""
+
+import asyncio
+import contextlib
+
+from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
+from corolistener.daemon.process.clock import now
+from corolistener.errors import RequestRefused
+from corolistener.wire.control.cman import Veto, shutdown_reply_in
+
+
+class Ballot:
+    """Runs the vote of local programs on a shutdown, one vote at a time, and handles the `reply-shutdown` request."""
+
+    def __init__(self, sessions: Sessions) -> None:
+        self._sessions = sessions
+        self._question: Frame = {}
+        """The TRY_SHUTDOWN event of the vote in progress; empty if no vote is in progress."""
+        self._deadline_ms = 0
+        self._awaited: list[Session] = []
+        self._vetoes: list[Veto] = []
+        self._news = asyncio.Event()
+        sessions.register("reply-shutdown", self._reply)
+        sessions.on_subscribe.append(self._subscribed)
+        sessions.on_close.append(self._answered)
+
+    async def hold(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
+        """Ask all voters about a shutdown, and return their vetoes. The first veto ends the vote unless `forced` is True."""
+        self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
+        self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.voters(), []
+        try:
+            self._sessions.publish(self._question)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(timeout_ms / 1000):
+                    while self._awaited and (forced or not self._vetoes):
+                        self._news.clear()
+                        await self._news.wait()
+                return self._vetoes
+            return self._vetoes + [
+                Veto(each.name, each.peer.pid, f"no answer within {timeout_ms} ms") for each in self._awaited
+            ]
+        finally:
+            self._question, self._awaited = {}, []
+
+    def cancel(self, reason: str) -> None:
+        """Notify subscribers that the shutdown is cancelled. corosync itself does not notify its clients of a cancellation."""
+        self._sessions.publish({"event": "SHUTDOWN_CANCELLED", "reason": reason})
+
+    def _subscribed(self, session: Session) -> None:
+        if self._question and session.voter:
+            self._awaited.append(session)
+            session.push({**self._question, "deadline_ms": max(0, self._deadline_ms - now())})
+
+    def _answered(self, session: Session) -> None:
+        if session in self._awaited:
+            self._awaited.remove(session)
+            self._news.set()
+
+    async def _reply(self, request: Request) -> Frame:
+        session = request.session
+        yes, reason = shutdown_reply_in(request.args)
+        if not session.voter:
+            raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
+        counted = session in self._awaited
+        if counted and not yes:
+            self._vetoes.append(Veto(session.name, session.peer.pid, reason))
+        self._answered(session)
+        return {"counted": counted}

@@ -1,0 +1,488 @@
+"""Connects corosync to the event loop: corosync's callbacks become events, and the core's messages go to the CPG group.
+
+If the connection is lost, the core gets an event at once, and this module reconnects with back-off. Dispatching never blocks.
+It runs in the main thread, because cpg_dispatch needs a large stack. All other calls wait for corosync's answer, and can block
+forever if corosync hangs. These calls run in other threads, so that this node can still release its resources when its lease
+expires.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+from corolistener.core.model.backoff import Backoff
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol import events
+from corolistener.core.protocol.actions import KillNode, StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.events import CorosyncReloaded, Outcome, Result
+from corolistener.core.protocol.messages import Message
+from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
+from corolistener.corosync.errors import CsError, NotExist, TryAgain
+from corolistener.corosync.handle import Handle
+from corolistener.corosync.values import RingId as CorosyncRing
+from corolistener.daemon.process.log import Log
+from corolistener.daemon.ring.sender import Sender
+from corolistener.engine.transport import Heard, heard
+from corolistener.errors import CorolistenerError, EffectError
+from corolistener.host import systemd
+from corolistener.host.resolver import unresolved
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId
+
+GROUP = "corolistener"
+RECONNECT = Backoff(first_ms=100, most_ms=5000)
+ASK_S = 1.0
+AGAIN_S = 0.01
+RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
+RENUMBERED_S = 1.0
+EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
+TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
+RELOADING = "config.totemconfig_reload_in_progress"
+
+_DEPARTURES = {
+    cpg.Reason.LEAVE: events.Departure.LEAVE,
+    cpg.Reason.NODEDOWN: events.Departure.NODEDOWN,
+    cpg.Reason.PROCDOWN: events.Departure.PROCDOWN,
+}
+
+
+class Timers(NamedTuple):
+    """corosync's own timeouts in ms. `device` is 0 without a quorum device."""
+
+    token: int
+    consensus: int
+    device: int
+
+
+class _Handles:
+    """One connection to corosync, consisting of all library handles and the sender thread.
+
+    The methods may block, so they are never called in the event loop's thread.
+    """
+
+    def __init__(self, failed: Callable[[Exception], None]) -> None:
+        self._open: list[Handle] = []
+        self.sender: Sender | None = None
+        try:
+            self.map = self._own(cmap.Cmap())
+            self.votes = self._own(votequorum.VoteQuorum())
+            self.quorum = self._own(quorum.Quorum())
+            self.group = self._own(cpg.Cpg())
+            self._me = self.group.local_nodeid()
+            self._running = f"runtime.members.{self._me}.config_version"
+            for key in (*TIMERS, self._running, RELOADING):
+                self.map.track_add(key)
+            self.found, self.runs = self.timers(), self.running()
+            """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
+            them to handle the group's first messages."""
+            self.votes.trackstart(current=False)
+            self.quorum.trackstart()
+            self.group.join(GROUP)
+        except BaseException:
+            self.close()
+            raise
+        self.sender = Sender(self.group.mcast, failed, urgent=True)  # urgent, because this thread sends the heartbeats
+        self.sender.start()
+
+    def _own(self, handle: Any) -> Any:
+        self._open.append(handle)
+        return handle
+
+    def close(self) -> None:
+        if self.sender is not None:
+            self.sender.stop()
+        for handle in self._open:
+            handle.close()
+        self._open.clear()
+
+    def timers(self) -> Timers:
+        token, consensus = (int(self.map.get(key)) for key in TIMERS)
+        try:
+            self.map.get("quorum.device.model")
+        except NotExist:
+            return Timers(token, consensus, 0)
+        try:
+            return Timers(token, consensus, int(self.map.get("quorum.device.sync_timeout")))
+        except NotExist:
+            return Timers(token, consensus, 30_000)  # votequorum's default
+
+    def running(self) -> events.CorosyncConfigVersion:
+        """Return the config version, cluster name, node id and addresses that corosync uses on this node."""
+        me = self._me
+        try:
+            cluster = str(self.map.get("totem.cluster_name"))
+        except NotExist:
+            cluster = ""
+        keys = [key for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid") and int(self.map.get(key)) == me]
+        own = keys[0].removesuffix("nodeid") if keys else "nodelist.node.none."
+        addresses = tuple(str(self.map.get(key)) for key in sorted(self.map.keys(own)) if key.endswith("_addr"))
+        return events.CorosyncConfigVersion(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
+
+    def counted(self, nodes: Iterable[int]) -> events.VotesCounted:
+        """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
+        listed = {int(self.map.get(key)) for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid")}
+        each: dict[NodeId, int] = {}
+        info = None
+        for node in sorted(listed | set(nodes)):
+            try:
+                info = self.votes.getinfo(node)
+            except NotExist:
+                continue
+            each[NodeId(node)] = info.votes
+        if info is None:
+            return events.VotesCounted(0, (), 0)
+        # Quorum device flags differ per node, and votequorum uses the flags of the local node (id 0).
+        info = self.votes.getinfo(0)
+        casting = bool(info.flags & votequorum.Flag.QDEVICE_CAST_VOTE)
+        return events.VotesCounted(
+            info.quorum,
+            tuple(each.items()),
+            info.highest_expected,
+            info.qdevice_votes if casting else 0,
+            bool(info.flags & votequorum.Flag.TWO_NODE),
+            info.qdevice_votes if info.flags & votequorum.Flag.QDEVICE_REGISTERED else 0,
+            self.votes.getinfo(0).expected_votes,
+        )
+
+
+class Membership:
+    """Maintains the daemon's connection to corosync.
+
+    - `post`: is called with a list of events, oldest first, and must handle them before returning.
+    - `timers`: is called with corosync's timers after each connect and whenever the timers change.
+    """
+
+    def __init__(self, post: Callable[[list[Heard]], None], timers: Callable[[Timers], None], log: Log) -> None:
+        self._post, self._told_timers, self._log = post, timers, log
+        self._handles: _Handles | None = None
+        self._watched: list[int] = []
+        self._counted: events.VotesCounted | None = None
+        self._ran: events.CorosyncConfigVersion | None = None
+        self._count = asyncio.Event()
+        self._time = asyncio.Event()
+        self._gone = asyncio.Event()
+        self._nodes: set[int] = set()
+        self._quorate = False
+        self._retired = False
+        self._connections = 0
+
+    async def keep_connected(self) -> None:
+        """Keep the connection to corosync open until cancelled.
+
+        After retire() has been called, this method only polls and reports the members of the CPG group.
+        """
+        failures, told = 0, ""
+        while not self._retired:
+            try:
+                handles = await asyncio.to_thread(_Handles, self._failing())
+            except CsError as error:
+                if str(error) != told:
+                    told = str(error)
+                    self._log.say("corosync-unreachable", why=told)
+                failures += 1
+                await asyncio.sleep(RECONNECT.pause_ms(failures) / 1000)
+                continue
+            failures, told = 0, ""
+            if self._retired:  # retire() was called during the connect
+                await asyncio.to_thread(handles.close)
+                break
+            await self._live(handles)
+        while True:
+            self._post([events.GroupChanged(await asyncio.to_thread(_others), ())])
+            await asyncio.sleep(ASK_S)
+
+    def _failing(self) -> Callable[[Exception], None]:
+        """Return a thread-safe callback that closes the connection that is about to be opened.
+
+        The sender thread of that connection calls the callback after an error.
+        """
+        loop = asyncio.get_running_loop()
+        number = self._connections = self._connections + 1
+
+        def failed(error: Exception) -> None:
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
+                loop.call_soon_threadsafe(self._sender_failed, number, error)
+
+        return failed
+
+    def _sender_failed(self, number: int, error: Exception) -> None:
+        if number == self._connections and self._handles is not None:
+            self._lost(error)
+
+    async def _live(self, handles: _Handles) -> None:
+        self._log.say("corosync-connected", group=GROUP)
+        self._handles, self._counted, self._ran = handles, None, None
+        self._gone.clear()
+        self._told_timers(handles.found)
+        self._tell_running(handles.runs)
+        inquiring = asyncio.create_task(self._inquire(handles))
+        inquiring.add_done_callback(self._inquired)
+        self._watch(handles.group, self._from_cpg)
+        self._watch(handles.quorum, self._from_quorum)
+        self._watch(handles.votes, lambda _: self._count.set())
+        self._watch(handles.map, self._from_cmap)
+        self._time.set()
+        self._count.set()
+        try:
+            await self._gone.wait()
+        finally:
+            self._handles = None
+            self._unwatch()
+            inquiring.cancel()
+        self._post([events.CorosyncLost()])
+        await asyncio.gather(inquiring, return_exceptions=True)
+        await asyncio.to_thread(handles.close)
+
+    def _watch(self, handle: Handle, take: Callable[[list[Any]], None]) -> None:
+        """Dispatch `handle` whenever it is readable. Also dispatch it now, because data may have arrived while connecting."""
+
+        def readable() -> None:
+            if self._gone.is_set():
+                return
+            try:
+                if values := handle.dispatch():  # type: ignore[attr-defined]
+                    take(values)
+            except Exception as error:  # noqa: BLE001 - unreadable data is lost, so a new connection is needed
+                self._lost(error)
+
+        descriptor = handle.fileno()
+        self._watched.append(descriptor)
+        loop = asyncio.get_running_loop()
+        loop.add_reader(descriptor, readable)
+        loop.call_soon(readable)
+
+    def _unwatch(self) -> None:
+        loop = asyncio.get_running_loop()
+        for descriptor in self._watched:
+            loop.remove_reader(descriptor)
+        self._watched.clear()
+
+    def _lost(self, error: Exception) -> None:
+        if not self._gone.is_set():
+            self._log.say("corosync-disconnected", why=error)
+            self._unwatch()
+            self._gone.set()
+
+    def send(self, data: bytes, message: Message | None) -> bool:
+        """Queue `data` for multicast; return False if the queue is full. While disconnected, drop `data` and return True."""
+        if self._handles is None or self._handles.sender is None:
+            return True
+        return self._handles.sender.put(data)
+
+    def _from_cpg(self, values: list[Any]) -> None:
+        found: list[Heard] = []
+        for value in values:
+            match value:
+                case cpg.Delivered(_, node, pid, data):
+                    found.append(heard(NodeId(node), data, pid))
+                case cpg.GroupChanged(_, members, left, joined):
+                    gone = tuple((NodeId(p.node), _DEPARTURES.get(p.reason, events.Departure.PROCDOWN)) for p in left)
+                    there = tuple(sorted((NodeId(p.node), p.pid) for p in members))
+                    nodes = _sorted({p.node for p in members}), _sorted({p.node for p in joined})
+                    found.append(events.GroupChanged(*nodes, gone, there))
+                case cpg.RingChanged(ring, nodes):
+                    found.append(events.RingChanged(_ring(ring), _sorted(nodes), int(time.time())))
+                case _:
+                    pass
+        self._post(found)
+
+    def _from_cmap(self, values: list[Any]) -> None:
+        self._time.set()
+        if any(value.key == RELOADING for value in values):
+            self._post([CorosyncReloaded()])
+
+    def _from_quorum(self, values: list[Any]) -> None:
+        found: list[Heard] = []
+        for value in values:
+            if isinstance(value, quorum.QuorumChanged):
+                self._nodes.update(value.nodes)
+                self._quorate = value.quorate
+                found.append(events.QuorumChanged(_ring(value.ring), value.quorate))
+        if found:
+            self._post(found)
+            self._count.set()
+
+    async def _inquire(self, handles: _Handles) -> None:
+        """Read corosync's votes and timers whenever they may have changed. Runs in the background, so takeovers are not
+        delayed."""
+        asked = [asyncio.create_task(self._count.wait()), asyncio.create_task(self._time.wait())]
+        try:
+            while True:
+                # Poll while there is no quorum, because corosync does not report every change that causes a loss of quorum.
+                pause = None if self._quorate else ASK_S
+                done, _ = await asyncio.wait(asked, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
+                times, counts = self._time.is_set(), self._count.is_set() or not done
+                self._time.clear()
+                self._count.clear()
+                try:
+                    if times:
+                        self._told_timers(await asyncio.to_thread(handles.timers))
+                        self._tell_running(await asyncio.to_thread(handles.running))
+                    if counts:
+                        self._tell_votes(await asyncio.to_thread(handles.counted, tuple(self._nodes)))
+                except (TryAgain, NotExist):
+                    await asyncio.sleep(AGAIN_S)
+                    self._time.set()
+                    self._count.set()
+                except CsError as error:
+                    self._lost(error)
+                    return
+                for number, news in enumerate((self._count, self._time)):
+                    if asked[number].done():
+                        asked[number] = asyncio.create_task(news.wait())
+        finally:
+            for task in asked:
+                task.cancel()
+
+    def _inquired(self, task: asyncio.Task[None]) -> None:
+        """Close the connection if `_inquire` failed unexpectedly. Reconnecting restarts `_inquire`."""
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self._log.say("bug", action="inquire", why=repr(error))
+            self._gone.set()
+
+    def _tell_running(self, runs: events.CorosyncConfigVersion) -> None:
+        if runs != self._ran:
+            self._ran = runs
+            self._post([runs])
+
+    def _tell_votes(self, counted: events.VotesCounted) -> None:
+        if counted != self._counted:
+            self._counted = counted
+            self._post([counted])
+
+    def retire(self) -> None:
+        """Leave the CPG group permanently, to signal to the other nodes that this node has stopped making decisions.
+
+        Afterwards the core receives only the group's member list, which shows whether the other nodes are still running.
+        """
+        self._retired = True
+        if not self._gone.is_set():
+            self._unwatch()
+            self._gone.set()
+
+    async def reload(self, version: int, names: Sequence[str]) -> None:
+        """Make corosync reload its configuration on all nodes, and retry until the local corosync uses `version`.
+
+        Does nothing if all nodes already use that configuration version. Raises CsError if a call to corosync fails. Raises
+        EffectError on timeout, or if a host name in `names` cannot be resolved.
+        """
+        await asyncio.to_thread(_reload, version, names)
+
+    async def renumber(self, old: int, new: int) -> None:
+        """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
+        if (handles := self._handles) is not None:
+            await asyncio.to_thread(_renumber, old, new)
+            # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
+            self._tell_running(await asyncio.to_thread(handles.running))
+
+    async def load_again(self, restart: bool) -> None:
+        """Restart the local corosync, or request one reload. Raises CsError or OSError."""
+        await detached(systemd.end_corosync if restart else _reload_once)
+
+    async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
+        """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
+        try:
+            match action:
+                case KillNode():
+                    await asyncio.to_thread(kill, action.node, EVICTED)
+                case TellExpected():
+                    await asyncio.to_thread(_expect, action.votes)
+                case StopCorosync():
+                    await detached(systemd.stop_corosync)
+                case StartCorosync():
+                    await detached(systemd.start_corosync)
+        except (CorolistenerError, CsError) as error:
+            raise EffectError(type(action).__name__, str(error)) from error
+        return Outcome(Result.DONE)
+
+
+def _others() -> tuple[NodeId, ...]:
+    """Return the nodes in the daemons' CPG group, without joining the group. Return () if corosync is unreachable."""
+    try:
+        with cpg.Cpg() as handle:
+            return _sorted(process.node for process in handle.membership(GROUP))
+    except CsError:
+        return ()
+
+
+def kill(node: NodeId, reason: str) -> None:
+    """Terminate corosync on `node`. That node's corosync logs `reason`. Blocks. Raises CsError."""
+    with cfg.Cfg() as handle:
+        handle.kill_node(node, reason)
+
+
+def set_expected(votes: int) -> None:
+    """Set the votes that votequorum expects on all nodes. Blocks. Raises CsError."""
+    with votequorum.VoteQuorum() as handle:
+        handle.setexpected(votes)
+
+
+def _expect(votes: int) -> None:
+    """Set votequorum's expected votes to `votes`.
+
+    Fails if `votes` is out of date, because corosync has meanwhile loaded a corosync.conf with a different number of expected
+    votes.
+    """
+    with votequorum.VoteQuorum() as handle:
+        if (own := handle.getinfo(0).expected_votes) != votes:
+            raise CorolistenerError(f"votequorum now expects {own} votes, not {votes}")
+        handle.setexpected(votes)
+
+
+def _renumber(old: int, new: int) -> None:
+    with cfg.Cfg() as handle, cmap.Cmap() as values:
+        key = f"runtime.members.{handle.local_get()}.config_version"
+        if values.get(key) == old:
+            values.set("totem.config_version", new, cmap.Type.UINT64)
+            _comes_true(lambda: values.get(key) == new, RENUMBERED_S)
+
+
+def _run_by_all(values: cmap.Cmap, version: int) -> bool:
+    """Return whether corosync uses this configuration version on every node of the ring."""
+    members = [key.removesuffix("status") for key in values.keys("runtime.members.") if key.endswith(".status")]
+    return all(values.get(f"{each}config_version") == version for each in members if values.get(f"{each}status") == "joined")
+
+
+def _reload(version: int, names: Sequence[str]) -> None:
+    """Ask corosync to reload its configuration, and retry until corosync uses the configuration version `version`.
+
+    The running version is the only reliable sign of success. A reload request can be lost during a ring change. Also, if
+    corosync fails to read the file, the reload status stays "in progress" forever. Both problems were seen with corosync 3.1.7.
+    """
+    until = time.monotonic() + RELOAD_S
+    with cfg.Cfg() as handle, cmap.Cmap() as values:
+        key = f"runtime.members.{handle.local_get()}.config_version"
+        if _run_by_all(values, version):
+            return
+        if lost := unresolved(names):
+            why = f"the resolver does not find {', '.join(lost)}, and corosync would hang on all nodes during the lookup"
+            raise EffectError("reload", f"{why}: add the names to /etc/hosts, or use IP addresses in corosync.conf")
+        while time.monotonic() < until:
+            with contextlib.suppress(TryAgain):
+                handle.reload_config()
+                if _comes_true(lambda: values.get(key) == version, RELOAD_AGAIN_S):
+                    return
+            time.sleep(AGAIN_S)
+        raise EffectError("reload", f"corosync still runs version {values.get(key)!r}, not {version}; its log says why")
+
+
+def _reload_once() -> None:
+    with cfg.Cfg() as handle:
+        handle.reload_config()
+
+
+def _comes_true(condition: Callable[[], bool], seconds: float) -> bool:
+    until = time.monotonic() + seconds
+    while not (true := condition()) and time.monotonic() < until:
+        time.sleep(AGAIN_S)
+    return true
+
+
+def _ring(ring: CorosyncRing) -> RingId:
+    return RingId(ring.seq, NodeId(ring.node))
+
+
+def _sorted(nodes: Iterable[int]) -> tuple[NodeId, ...]:
+    return tuple(NodeId(node) for node in sorted(set(nodes)))

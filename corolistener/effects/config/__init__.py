@@ -1,0 +1,1 @@
+"""Installs, tests and reloads corosync.conf."""

@@ -1,0 +1,236 @@
+"""The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
+
+- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog or SwitchWatchdog, because the other nodes
+  rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a
+  restart), the watchdog keeps running.
+- Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
+  controls the VMs. So systemd holds the descriptor during a restart, and the new process takes over the descriptor without
+  feeding the device.
+- A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
+  the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
+  queued feed could happen too late and postpone a required reset.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from enum import Enum
+from functools import partial
+from typing import Protocol, TypeVar
+
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.errors import EffectError
+
+T = TypeVar("T")
+Facts = tuple[tuple[str, str], ...]
+PRIORITY = 1
+"""Real-time priority of the watchdog thread, the same as for the event loop. At normal priority, feeds would be late when VMs
+keep every processor busy."""
+REOPEN_S = (0.01, 0.1, 1.0)
+"""The pauses between the attempts to arm a stopped watchdog. The device is busy until systemd has closed its descriptor."""
+
+
+class Mode(Enum):
+    """The watchdog mode: required, used if available, or never armed."""
+
+    REQUIRED = "required"
+    AUTOMATIC = "automatic"
+    OFF = "off"
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """An armed watchdog.
+
+    - `timeout_ms`: the timeout that was read back from the device.
+    - `adopted`: True if the watchdog was already armed, and was taken over without a feed.
+    - `stoppable`: False if the watchdog cannot be disarmed (nowayout).
+    - `descriptor`: the file descriptor to keep for the next process, or None if a daemon restart needs no descriptor.
+    - `pretimeout_ms`: how long before the timeout the device may already end the machine.
+    """
+
+    identity: str
+    timeout_ms: int
+    adopted: bool
+    stoppable: bool
+    descriptor: int | None
+    pretimeout_ms: int = 0
+
+
+class Device(Protocol):
+    """A watchdog device. Every call may block, is made from one thread, and raises EffectError with a remedy."""
+
+    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+        """Arm the device, with this timeout if possible. If `kept` is given, reuse that descriptor and do not feed the device.
+
+        The watchdog must keep counting down after this process exits. A device that cannot do so is disarmed and rejected.
+        """
+
+    def feed(self) -> None:
+        """Restart the timeout."""
+
+    def stop(self) -> None:
+        """Stop the device. Raises EffectError if it cannot be stopped."""
+
+    def release(self) -> None:
+        """Close the stopped device."""
+
+
+class Watchdog:
+    """This machine's watchdog, if the machine has one.
+
+    - `longer_than_ms`: the maximum duration of a daemon restart. The watchdog's timeout must be longer. If the timeout is too
+      short, a newly armed watchdog is stopped again (if possible) and is not used.
+    - `kept`: the file descriptor that an earlier process left.
+    - `keep`: stores a descriptor for the next process, and returns False if it was not stored. Can block briefly.
+    - `forget`: removes the stored descriptor. Can block briefly.
+    - `found`: describes the watchdog as facts for a log entry. It is set by `open`.
+    """
+
+    def __init__(
+        self,
+        mode: Mode,
+        device: Device,
+        timeout_ms: int,
+        *,
+        longer_than_ms: int = 0,
+        kept: int | None = None,
+        keep: Callable[[int], bool] = lambda descriptor: False,
+        forget: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._mode, self._device, self._timeout_ms, self._longer_than_ms = mode, device, timeout_ms, longer_than_ms
+        self._kept, self._keep, self._forget = kept, keep, forget
+        self._thread = ThreadPoolExecutor(1, "watchdog", _go_before_others)
+        self._feeding: Future[None] | None = None
+        self._taken: Taken | None = None
+        self._resting: Taken | None = None
+        self.found: Facts = ()
+
+    async def open(self) -> int:
+        """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
+
+        An armed watchdog is taken over regardless of the configured mode, because the other nodes rely on this watchdog. Only
+        the core may stop it. Raises EffectError if a watchdog is required and there is none.
+        """
+        if self._mode is Mode.OFF and self._kept is None:
+            self.found = (("mode", "off"),)
+            return 0
+        try:
+            taken = await self._in_thread(partial(self._take, self._kept, self._timeout_ms))
+        except EffectError as error:
+            if self._mode is Mode.REQUIRED:
+                raise
+            self.found = (("mode", self._mode.value), ("unused", error.why))
+            return 0
+        return taken.timeout_ms
+
+    async def close(self) -> None:
+        """Stop the thread. The device stays armed and open, because closing the last descriptor would feed the device."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+    async def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
+        """Carry out one action of lane `watchdog`. Raises EffectError with the device's error."""
+        match action:
+            case FeedWatchdog():
+                await self._feed()
+                return Outcome(Result.DONE)
+            case SwitchWatchdog(on=on):
+                changed = await self._in_thread(self._wake if on else self._rest)
+                return Outcome(Result.DONE, facts=(("idle", _word(not on)),) if changed else ())
+            case DisarmWatchdog():
+                if self._taken is None:
+                    return Outcome(Result.DONE, facts=(("armed", "no"),))
+                await self._in_thread(partial(self._disarm, self._taken))
+                return Outcome(Result.DONE, facts=(("stopped", "yes"),))
+
+    async def _feed(self) -> None:
+        if self._resting is not None:
+            return
+        if self._taken is None:
+            raise EffectError("FeedWatchdog", "no watchdog is armed")
+        if self._feeding is not None and not self._feeding.done():
+            raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
+        self._feeding = self._thread.submit(self._device.feed)
+        await asyncio.wrap_future(self._feeding)
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+
+    # -- from here on, everything runs in the thread
+
+    def _rest(self) -> bool:
+        """Disarm the watchdog if that is possible, and return whether it was disarmed. Otherwise it is fed as before."""
+        if (taken := self._taken) is None or not taken.stoppable:
+            return False
+        self._disarm(taken)
+        self._resting = taken
+        return True
+
+    def _wake(self) -> bool:
+        """Arm the watchdog with the timeout that the other nodes know, and return whether it was stopped before."""
+        if self._resting is None:
+            return False
+        promised_ms = self._resting.timeout_ms
+        for pause_s in REOPEN_S:
+            with contextlib.suppress(EffectError):
+                self._take(None, promised_ms)
+                break
+            time.sleep(pause_s)
+        taken = self._taken or self._take(None, promised_ms)
+        if taken.timeout_ms > promised_ms:
+            self._disarm(taken)
+            raise EffectError("watchdog", f"{taken.identity} now has a timeout of {taken.timeout_ms} ms, not {promised_ms} ms")
+        self._resting = None
+        return True
+
+    def _take(self, descriptor: int | None, timeout_ms: int) -> Taken:
+        taken = self._device.take(descriptor, timeout_ms)
+        if taken.timeout_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
+            self._device.stop()
+            self._device.release()
+            less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""
+            why = f"{taken.identity} has a timeout of {taken.timeout_ms} ms{less}"
+            raise EffectError("watchdog", f"{why}, and a restart may take {self._longer_than_ms} ms")
+        kept = taken.adopted or (taken.descriptor is not None and self._keep(taken.descriptor))
+        self.found = (
+            ("mode", self._mode.value),
+            ("identity", taken.identity),
+            ("timeout_ms", str(taken.timeout_ms)),
+            ("asked_ms", str(self._timeout_ms)),
+            ("adopted", _word(taken.adopted)),
+            ("kept", _word(kept)),
+            ("stoppable", _word(taken.stoppable)),
+        )
+        self._taken = taken
+        return taken
+
+    def _disarm(self, taken: Taken) -> None:
+        """Take the descriptor back from systemd, then stop and release the device.
+
+        If the process dies between the steps, the device either is already stopped or will reset the machine. The next process
+        never gets the descriptor of a stopped device, which it could not tell from a running one (IPMI).
+        """
+        if taken.stoppable:
+            self._forget()
+        try:
+            self._device.stop()
+        except EffectError:
+            if taken.stoppable and taken.descriptor is not None:
+                self._keep(taken.descriptor)
+            raise
+        self._taken = None
+        self._device.release()
+
+
+def _go_before_others() -> None:
+    with contextlib.suppress(OSError):  # ignore a denial: the event loop requests the same priority and logs it
+        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
+
+
+def _word(fact: bool) -> str:
+    return "yes" if fact else "no"

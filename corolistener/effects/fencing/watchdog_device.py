@@ -1,0 +1,218 @@
+"""A Linux watchdog: /dev/watchdog and its ioctls (Documentation/watchdog/watchdog-api.rst), and its attributes in sysfs.
+
+The kernel's behaviour leads to these rules:
+
+- WDIOC_SETTIMEOUT feeds the device, as opening and closing do. So we do not set the timeout of a device that we take over.
+- WDIOC_SETOPTIONS with WDIOS_ENABLECARD arms a stopped device, but does not feed an armed device. We use this call when we take
+  over a device, in case the previous process died between stopping and releasing the device.
+- The kernel remembers a `V` that was written to a stopped device, even across closing and opening. The next close would then
+  stop the watchdog. Any other write clears that state, and WDIOC_KEEPALIVE does not. So we feed by writing.
+- A pretimeout panics the machine that many seconds before the timeout (hpwdt: 9 s). We switch it off.
+- WDIOS_DISABLECARD stops the device at once, even if other processes have a descriptor, and returns an error if stopping is not
+  allowed. We then also do the magic close (write `V`, then close), because that is the only way to stop a device whose driver
+  does not support WDIOC_SETOPTIONS.
+- We do not open an armed device unless the previous process has handed over a descriptor. Opening feeds the device, so a daemon
+  in a crash loop would prevent the reset.
+
+ipmi_watchdog does not use the kernel's watchdog core. It implements the magic close and WDIOC_SETTIMEOUT, but reports no option
+flags and has no attributes in sysfs. Its timer starts with the first feed, and WDIOS_ENABLECARD feeds it.
+"""
+
+import contextlib
+import errno
+import fcntl
+import os
+import stat
+import struct
+from pathlib import Path
+
+from corolistener.effects.fencing.watchdog import Taken
+from corolistener.errors import EffectError
+
+SYSFS = Path("/sys/class/watchdog")
+IPMI, IPMI_PARAMETERS = "IPMI", Path("/sys/module/ipmi_watchdog/parameters")
+"""The identity that ipmi_watchdog reports, and the parameters of that module."""
+FIRST = os.makedev(10, 130)
+"""Device number of /dev/watchdog, the old name of the first watchdog."""
+INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
+NUMBER = struct.Struct("i")
+# Constants from <linux/watchdog.h>. The ioctl numbers are valid on all architectures except alpha, mips, powerpc and sparc.
+WDIOC_GETSUPPORT = 0x80285700
+WDIOC_SETOPTIONS = 0x80045704
+WDIOC_SETTIMEOUT = 0xC0045706
+WDIOC_GETTIMEOUT = 0x80045707
+WDIOC_SETPRETIMEOUT = 0xC0045708
+WDIOC_GETPRETIMEOUT = 0x80045709
+WDIOF_MAGICCLOSE, WDIOF_ALARMONLY = 0x0100, 0x0400
+WDIOS_DISABLECARD, WDIOS_ENABLECARD = 0x0001, 0x0002
+MAGIC, FOOD = b"V", b"\0"
+UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
+"""Errors by which drivers report an unknown ioctl."""
+REMEDIES = {
+    errno.ENOENT: 'load the driver of this machine\'s watchdog, or set [fencing] watchdog = "off"',
+    errno.EBUSY: "another program is using it: systemd (RuntimeWatchdogSec= in system.conf) or a watchdog daemon",
+    errno.ENODEV: "its driver finds no hardware any more",
+    errno.ENXIO: "its driver finds no hardware",
+}
+
+
+class DeviceFile:
+    """The watchdog device at `path`. Implements effects.watchdog.Device."""
+
+    def __init__(self, path: str = "/dev/watchdog") -> None:
+        self._path = path
+        self._descriptor: int | None = None
+        self._adopted = False
+
+    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+        """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
+        try:
+            if kept is not None:
+                return self._adopt(kept)
+            self._look()
+            self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
+            try:
+                return self._arm(timeout_ms)
+            except (OSError, EffectError):
+                with contextlib.suppress(OSError, EffectError):
+                    self.stop()
+                self.release()
+                raise
+        except OSError as error:
+            raise self._refusal("take", error) from error
+
+    def feed(self) -> None:
+        """Feed the device with one write. Raises EffectError."""
+        try:
+            os.write(self._open(), FOOD)
+            if self._adopted:  # an older version may have left the pretimeout on; changing it feeds, so `_adopt` must not
+                self._adopted = False
+                self._drop_pretimeout()
+        except OSError as error:
+            raise self._refusal("feed", error) from error
+
+    def stop(self) -> None:
+        """Stop the device, even if other processes have it open. Raises EffectError if it cannot be stopped (nowayout)."""
+        try:
+            self._set(WDIOS_DISABLECARD)
+        except OSError as error:
+            if error.errno == errno.EBUSY:
+                why = f"{self._path} cannot be stopped (nowayout): the machine will be reset"
+                raise EffectError("stop", why) from error
+            if error.errno not in UNKNOWN:
+                # Ignore only the error for an unsupported ioctl. `release` stops such a device with the magic close.
+                raise self._refusal("stop", error) from error
+
+    def release(self) -> None:
+        """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
+        descriptor, self._descriptor = self._open(), None
+        with contextlib.suppress(OSError):  # the device no longer exists, so there is nothing to stop
+            os.write(descriptor, MAGIC)
+        os.close(descriptor)
+
+    def _look(self) -> None:
+        """Check that the path is a device and not yet armed. Does not open the device, because opening arms and feeds it."""
+        found = os.stat(self._path)
+        if not stat.S_ISCHR(found.st_mode):
+            raise EffectError("take", f"{self._path} is not a device")
+        if _told(found.st_rdev, "state") == "active":
+            whose = f"{REMEDIES[errno.EBUSY]}; or that program has died, and the machine will be reset"
+            raise EffectError("take", f"{self._path} is already armed: {whose}")
+
+    def _adopt(self, kept: int) -> Taken:
+        self._descriptor, self._adopted = kept, True
+        os.set_inheritable(kept, False)
+        _, identity = self._support()
+        if identity != IPMI:
+            with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
+                self._set(WDIOS_ENABLECARD)
+        return Taken(identity, self._ms(WDIOC_GETTIMEOUT), True, not _nowayout(kept), kept)
+
+    def _arm(self, timeout_ms: int) -> Taken:
+        descriptor = self._open()
+        options, identity = self._support()
+        nowayout = _nowayout(descriptor)
+        if not (options & WDIOF_MAGICCLOSE or nowayout or identity == IPMI):
+            raise EffectError("take", f"{identity} stops when this process ends (neither WDIOF_MAGICCLOSE nor nowayout)")
+        if why := _harmless(identity, options):
+            raise EffectError("take", why)
+        self._drop_pretimeout()
+        with contextlib.suppress(OSError):  # the timeout may be fixed or out of range; the actual timeout is read back
+            # Round up to whole seconds. Rounding down could make the timeout shorter than a restart of the daemon.
+            fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
+        os.write(descriptor, FOOD)
+        return Taken(identity, self._ms(WDIOC_GETTIMEOUT), False, not nowayout, descriptor, self._pretimeout_ms())
+
+    def _drop_pretimeout(self) -> None:
+        if self._pretimeout_ms():
+            with contextlib.suppress(OSError):  # the pretimeout may be fixed; it is read back
+                fcntl.ioctl(self._open(), WDIOC_SETPRETIMEOUT, NUMBER.pack(0))
+
+    def _pretimeout_ms(self) -> int:
+        try:
+            return self._ms(WDIOC_GETPRETIMEOUT)
+        except OSError:  # the driver has no pretimeout
+            return 0
+
+    def _support(self) -> tuple[int, str]:
+        answer = fcntl.ioctl(self._open(), WDIOC_GETSUPPORT, bytes(INFO.size))
+        options, _, identity = INFO.unpack(answer)
+        return options, identity.split(b"\0", 1)[0].decode("utf-8", "replace") or self._path
+
+    def _ms(self, request: int) -> int:
+        answer = fcntl.ioctl(self._open(), request, NUMBER.pack(0))
+        seconds: int = NUMBER.unpack(answer)[0]
+        return seconds * 1000
+
+    def _set(self, option: int) -> None:
+        fcntl.ioctl(self._open(), WDIOC_SETOPTIONS, NUMBER.pack(option))
+
+    def _open(self) -> int:
+        if self._descriptor is None:
+            raise EffectError("watchdog", f"{self._path} is not open")
+        return self._descriptor
+
+    def _refusal(self, action: str, error: OSError) -> EffectError:
+        words = f"{self._path}: {error.strerror}"
+        if error.errno in UNKNOWN:
+            return EffectError(action, f"{words}: it does not behave as a watchdog")
+        remedy = REMEDIES.get(error.errno or 0)
+        return EffectError(action, f"{words}: {remedy}" if remedy else words)
+
+
+def objection(path: str) -> str:
+    """Return why the daemon would refuse this device, as far as sysfs shows it; else ''. Does not open the device."""
+    found = os.stat(path)
+    if not stat.S_ISCHR(found.st_mode):
+        return "it is not a device"
+    identity = _told(found.st_rdev, "identity") or (IPMI if found.st_rdev == FIRST else path)
+    return _harmless(identity, int(_told(found.st_rdev, "options") or "0", 16))
+
+
+def _harmless(identity: str, options: int) -> str:
+    """Return why the expiry of this watchdog does not stop the machine, or ''."""
+    if options & WDIOF_ALARMONLY:
+        return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
+    if identity == IPMI and _text(IPMI_PARAMETERS / "action") == "none":
+        return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
+    return ""
+
+
+def _nowayout(descriptor: int) -> bool:
+    return _told(os.fstat(descriptor).st_rdev, "nowayout") == "1"
+
+
+def _told(device: int, name: str) -> str | None:
+    """Read a watchdog's sysfs attribute. Returns None if the attribute is missing (old drivers, no CONFIG_WATCHDOG_SYSFS)."""
+    directory, first = Path(f"/sys/dev/char/{os.major(device)}:{os.minor(device)}"), SYSFS / "watchdog0"
+    # If ipmi_watchdog has /dev/watchdog, watchdog0 is a different piece of hardware.
+    if device == FIRST and (directory / "device").exists() == (first / "device").exists():
+        directory = first
+    return _text(directory / name)
+
+
+def _text(path: Path) -> str | None:
+    try:
+        return path.read_text(encoding="ascii").strip()
+    except OSError:
+        return None

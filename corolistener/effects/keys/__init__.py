@@ -1,0 +1,1 @@
+"""The key that all nodes share, and the certificates that come from it."""

@@ -1,0 +1,181 @@
+"""Reads, creates and installs the secret key that all nodes share.
+
+The shared key is corolistener's own key (`corolistener config keygen`) if that file exists, otherwise corosync's authkey. If
+corosync encrypts its traffic, every node already has the same authkey. Both files contain raw bytes. A key that other users can
+read or replace is refused. All functions block.
+
+During a rotation (effects/keys/rotation), the new key is also in FILE.next, and the old key in FILE.previous. Both keys are
+valid until the rotation ends.
+"""
+
+import contextlib
+import os
+import secrets
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from corolistener.errors import ConfigError, EffectError, RequestRefused
+from corolistener.host import files, trust
+from corolistener.wire.pull import KEY_MOST, Key
+
+OWN_KEY = Path("/etc/corolistener/key")
+AUTHKEY = Path("/etc/corosync/authkey")
+KEY_PATHS = (OWN_KEY, AUTHKEY)
+"""The possible paths of the shared key. The first existing file is used."""
+KEY_BYTES = {"key": 32, "authkey": 256}
+"""Size of a new key in bytes. corosync requires an authkey of at least 128 bytes."""
+KEY_LEAST = 16
+"""Minimum size of a key in bytes. A shorter key could be guessed."""
+MODES = {"key": 0o600, "authkey": 0o400}
+
+
+def load_keys(paths: Sequence[Path] = KEY_PATHS) -> tuple[Key, ...]:
+    """Return all existing keys, the key in use first. Raises ConfigError if no key exists, or if a key is invalid or accessible
+    to other users."""
+    found = tuple(Key(role(path), key) for path in paths if (key := _loaded(path)) is not None)
+    if not found:
+        others = "".join(f", nor {path}" for path in paths[1:])
+        why = f"there is no shared key{others}: make one with `corolistener config keygen` and copy it to every node"
+        raise ConfigError(str(paths[0]), 0, why)
+    return found
+
+
+def load_key(paths: Sequence[Path] = KEY_PATHS) -> bytes:
+    """Return the shared key that is in use. Raises ConfigError as `load_keys` does."""
+    return load_keys(paths)[0].secret
+
+
+def keygen(path: Path = OWN_KEY, force: bool = False) -> None:
+    """Create a new key, readable only by its owner. Raises RequestRefused (exists), EffectError.
+
+    `force` replaces the existing key. After that, `config pull` fails between nodes that have different keys.
+    """
+    try:
+        path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        _put(path, secrets.token_bytes(KEY_BYTES[role(path)]), MODES[role(path)], replace=force)
+    except FileExistsError:
+        raise RequestRefused(
+            "exists", f"{path}: there is a key already; --rotate replaces it on all nodes, --force only here"
+        ) from None
+    except OSError as error:
+        raise EffectError("keygen", files.words(error, path)) from None
+
+
+def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tuple[Path, ...]:
+    """Install the cluster's keys on this node. A different key that is already there is kept as `.old`.
+
+    Returns the paths written. Raises EffectError.
+    """
+    places = {role(path): path for path in paths}
+    wanted = [(places[key.name], key) for key in keys if key.name in places]
+    for path, _ in wanted:
+        retire(path)  # remove leftover keys, in case this machine left a cluster during a key rotation
+    with _changing(paths[0]):
+        return tuple(path for path, key in wanted if _installed(path, key))
+
+
+def next_of(path: Path) -> Path:
+    """Return the path of the new key during a rotation."""
+    return path.with_name(f"{path.name}.next")
+
+
+def _previous_of(path: Path) -> Path:
+    return path.with_name(f"{path.name}.previous")
+
+
+def offered(path: Path) -> bytes | None:
+    """The new key of an unfinished rotation, or None. Raises ConfigError."""
+    return _loaded(next_of(path))
+
+
+def rotating(paths: Sequence[Path]) -> bool:
+    """Whether a key rotation is in progress on this node."""
+    return any(next_of(path).exists() for path in paths)
+
+
+def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
+    """Return the valid keys: the key in use, and during a rotation also the new or previous key. Raises ConfigError."""
+    used = load_key(paths)
+    path = next(each for each in paths if each.exists())
+    others = (offered(path), _loaded(_previous_of(path))) if rotating([path]) else ()
+    return (used, *(each for each in others if each is not None and each != used))
+
+
+def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
+    """Return a replacement for each existing key, for a key rotation. Raises ConfigError.
+
+    If a rotation is unfinished, its new key is reused. Otherwise the new key is random.
+    """
+    load_keys(paths)
+    present = [path for path in paths if path.exists()]
+    return tuple(Key(role(path), offered(path) or secrets.token_bytes(KEY_BYTES[role(path)])) for path in present)
+
+
+def offer(path: Path, key: Key) -> None:
+    """Store a new key as FILE.next, so that it is accepted in addition to the key at `path`. Raises EffectError."""
+    with _changing(path):
+        _put(next_of(path), key.secret, MODES[key.name], replace=True)
+
+
+def switch(path: Path, key: Key) -> None:
+    """Switch to the new key that `offer` has stored. The old key stays valid. Raises ConfigError or EffectError."""
+    if (old := load_key([path])) != key.secret:
+        with _changing(path):
+            _put(_previous_of(path), old, MODES[key.name], replace=True)
+            _put(path, key.secret, MODES[key.name], replace=True)
+
+
+def retire(path: Path) -> None:
+    """Finish a rotation: remove all keys except the key at `path`. Raises EffectError."""
+    with _changing(path), contextlib.suppress(FileNotFoundError):
+        _previous_of(path).unlink(missing_ok=True)
+        next_of(path).unlink(missing_ok=True)
+        files.sync_directory(path.parent)
+
+
+@contextlib.contextmanager
+def _changing(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise EffectError("key", files.words(error, path)) from None
+
+
+def _installed(path: Path, key: Key) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        if files.read(path, KEY_MOST)[0] == key.secret:
+            return False
+        old = path.with_name(f"{path.name}.old")
+        with contextlib.suppress(FileNotFoundError):
+            old.unlink()
+        os.link(path, old)
+    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    _put(path, key.secret, MODES[key.name], replace=True)
+    return True
+
+
+def _put(path: Path, key: bytes, mode: int, replace: bool) -> None:
+    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
+    files.put(path, key, files.Owner(mode), temporary, replace)
+
+
+def role(path: Path) -> str:
+    """Return the role of a key file: "authkey" is corosync's key, and any other file name is corolistener's key."""
+    return "authkey" if path.name == "authkey" else "key"
+
+
+def _loaded(path: Path) -> bytes | None:
+    try:
+        key, look = files.read(path, KEY_MOST)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise ConfigError(str(path), 0, error.strerror or str(error)) from None
+    mode = stat.S_IMODE(look.st_mode)
+    if mode & 0o077:
+        raise ConfigError(str(path), 0, f"others may read or write this key (mode {mode:04o}): chmod 0400, or create a new key")
+    trust.require(path)
+    if len(key) < KEY_LEAST:
+        raise ConfigError(str(path), 0, f"{len(key)} bytes are too few for a key: create one with `corolistener config keygen`")
+    return key

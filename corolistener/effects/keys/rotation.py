@@ -1,0 +1,105 @@
+"""Performs the steps of a key rotation (`config keygen --rotate`) on one node (docs/decisions/0033). Blocks.
+
+Every step is idempotent, and stores its result on disk, so a rotation can be resumed after any crash. All nodes finish a step
+before any node starts the next step. So each node always accepts the key and the certificate that any other node uses.
+"""
+
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import assert_never
+
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import Document, parse
+from corolistener.coroconf.validate_totem import crypto
+from corolistener.effects.keys import certificates, keys
+from corolistener.errors import RequestRefused
+from corolistener.host.corosync_conf import Versions
+from corolistener.ids import NodeId
+from corolistener.wire.pull import Key, Rotation, Step
+
+KEYFILE = "totem.keyfile"
+AGAIN = "`corolistener config keygen --rotate`"
+
+
+def ring_key(document: Document) -> Path | None:
+    """Return the file from which corosync reads its key; None if it needs no key."""
+    return None if crypto(document) == ("none", "none") else Path(document.get(KEYFILE) or keys.AUTHKEY)
+
+
+class Keyring:
+    """The shared keys of the node `me`, reloaded after each key rotation step. The constructor can raise ConfigError.
+
+    - `conf`: the path of the node's corosync.conf.
+    - `keys`: the keys in use.
+    - `valid`: the secrets that are accepted in requests from other nodes.
+    - `rotating`: True while a rotation is in progress.
+    """
+
+    def __init__(self, paths: Sequence[Path], conf: Path, me: NodeId) -> None:
+        self._paths, self._conf, self._me = paths, conf, me
+        self._turn = threading.Lock()
+        self._load()
+
+    def _load(self) -> None:
+        self.keys: tuple[Key, ...] = keys.load_keys(self._paths)
+        self.valid = keys.valid(self._paths)
+        self.rotating = keys.rotating(self._paths)
+
+    def take(self, rotation: Rotation) -> None:
+        """Perform one step of a key rotation.
+
+        Raises RequestRefused if this node's files are in the wrong state for the step. Also raises ConfigError or EffectError.
+        """
+        with self._turn:
+            try:
+                self._take(rotation)
+            finally:
+                self._load()
+
+    def _take(self, rotation: Rotation) -> None:
+        document, made = parse(Versions(self._conf).read(), str(self._conf)), certificates.ours()
+        new = {path: key for path in self._paths for key in rotation.keys if key.name == keys.role(path) and path.exists()}
+        for path, key in new.items():
+            if why := _objection(rotation.step, path, key, ring_key(document)):
+                raise RequestRefused("rotation", why)
+        if made:
+            certificates.require_library()
+        if rotation.step is Step.CHECK:
+            return
+        for path, key in new.items():
+            if rotation.step is Step.OFFER:
+                keys.offer(path, key)
+            elif rotation.step is Step.SWITCH:
+                keys.switch(path, key)
+            else:
+                keys.retire(path)
+        me = read_facts(document).node(self._me)
+        self._renew(made, me.addresses if me is not None and rotation.step is Step.SWITCH else ())
+
+    def _renew(self, made: Sequence[certificates.Credentials], addresses: Sequence[str]) -> None:
+        for each in made:
+            certificates.write(each, self._paths, addresses)
+        if certificates.LIBVIRT in made:
+            certificates.reload()
+
+
+def _objection(step: Step, path: Path, key: Key, ring: Path | None) -> str:
+    """Return why this rotation step is rejected for the key at `path`, or "". `ring` is the key file that corosync reads."""
+    offered = keys.offered(path)
+    if offered not in (None, key.secret):
+        return f"another rotation is not finished there: type {AGAIN} on that node"
+    switched = keys.load_key([path]) == key.secret
+    match step:
+        case Step.CHECK | Step.OFFER:
+            return ""
+        case Step.SWITCH:
+            if offered is None:
+                return "it was not offered the new key"
+            return "its corosync.conf still has the old key" if ring == path and not switched else ""
+        case Step.RETIRE:
+            if not switched:
+                return "it still uses the old key"
+            return f"its corosync.conf still names {ring}" if ring == keys.next_of(path) else ""
+        case _:
+            assert_never(step)

@@ -1,0 +1,141 @@
+"""Stores VM definitions on this node as DIRECTORY/VM/SHA256.xml. Only root can read them, because they may hold secrets.
+
+Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. For each VM, the
+store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. The method `text` blocks, so the
+hypervisor effect calls it in a thread.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import os
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from corolistener.core.ledger.definitions import TEXT_MOST
+from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition
+from corolistener.core.protocol.events import DefinitionsListed, Outcome, Result
+from corolistener.errors import EffectError
+from corolistener.host import files
+from corolistener.ids import VmName
+
+KEPT = 10
+SUFFIX = ".xml"
+LONG = 240
+"""Maximum length of a directory name in bytes; file systems allow 255. Percent-encoding can expand one character of a VM's name
+to 12 bytes."""
+NAME = "name"
+PREFIX = "vm-"
+"""Prefix of a VM's directory, so that a VM's name cannot be a special name such as `..`."""
+
+
+def checksum(text: bytes) -> str:
+    """Return the SHA-256 of a definition's text in hex. This checksum identifies the definition."""
+    return hashlib.sha256(text).hexdigest()
+
+
+class Definitions:
+    """The definition store in `directory`. The directory is created when the first definition is stored."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._thread = ThreadPoolExecutor(1, "definitions")
+
+    async def recall(self) -> DefinitionsListed:
+        """The VMs and definitions in the store. Raises EffectError if the directory cannot be read."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._recall)
+
+    async def perform(self, action: KeepDefinitions | ReadDefinition) -> Outcome:
+        """Carry out one action. Raises EffectError with the system's error message."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
+
+    def use(self, named: Iterable[tuple[VmName, str]]) -> None:
+        """Mark the definitions that the ledger refers to as the newest of their VMs, so that `_tidy` does not remove them."""
+        with contextlib.suppress(RuntimeError):  # the store is already closed
+            self._thread.submit(self._touch, tuple(named))
+
+    def _touch(self, named: Iterable[tuple[VmName, str]]) -> None:
+        for name, definition in named:
+            with contextlib.suppress(OSError):
+                os.utime(self._path(name, definition))
+
+    async def close(self) -> None:
+        """Stop accepting calls. Pending writes are still completed."""
+        self._thread.shutdown(wait=False)
+
+    def text(self, name: VmName, definition: str) -> bytes:
+        """Return the text of a definition. Raises EffectError if the definition is missing or damaged."""
+        path = self._path(name, definition)
+        try:
+            text, _ = files.read(path, TEXT_MOST, follow=False)
+        except OSError as error:
+            raise EffectError("definition", files.words(error, path)) from None
+        if checksum(text) != definition:
+            raise EffectError("definition", f"{path}: damaged")
+        return text
+
+    def keep(self, name: VmName, text: bytes) -> None:
+        """Store a definition that the hypervisor is about to replace. Blocks. Raises EffectError."""
+        self._keep(name, checksum(text), text)
+
+    def _recall(self) -> DefinitionsListed:
+        found = []
+        try:
+            for vm in sorted(self._directory.iterdir()) if self._directory.exists() else ():
+                if vm.name.startswith(PREFIX) and vm.is_dir():
+                    name = _name_of(vm)
+                    found += [(name, each.stem) for each in sorted(vm.iterdir()) if each.suffix == SUFFIX]
+        except OSError as error:
+            raise EffectError("definitions", files.words(error, self._directory)) from None
+        return DefinitionsListed(tuple(found))
+
+    def _perform(self, action: KeepDefinitions | ReadDefinition) -> Outcome:
+        match action:
+            case KeepDefinitions(texts=texts):
+                for each in texts:
+                    self._keep(each.name, each.definition, each.text)
+                return Outcome(Result.DONE)
+            case ReadDefinition(name=name, definition=definition):
+                return Outcome(Result.DONE, text=self.text(name, definition))
+
+    def _keep(self, name: VmName, definition: str, text: bytes) -> None:
+        if checksum(text) != definition:
+            raise EffectError("definition", f"the checksum of the definition of {name} does not match the expected value")
+        path = self._path(name, definition)
+        try:
+            new = [each for each in (path.parent, *path.parents) if not each.exists()]
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for directory in new:
+                files.sync_directory(directory.parent)
+            if path.parent.name != PREFIX + quote(name, safe=""):
+                files.put(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
+            files.put(path, text, files.Owner(0o600), path.with_suffix(".new"))
+        except OSError as error:
+            raise EffectError("definition", files.words(error, path)) from None
+        self._tidy(path)
+
+    def _tidy(self, newest: Path) -> None:
+        """Remove all but the KEPT newest definitions of a VM. `use` keeps the ledger's definition among the newest."""
+        with contextlib.suppress(OSError):
+            others = [each for each in newest.parent.iterdir() if each.suffix == SUFFIX and each != newest]
+            others.sort(key=lambda each: os.stat(each).st_mtime_ns, reverse=True)
+            for old in others[KEPT - 1 :]:
+                old.unlink()
+
+    def _path(self, name: VmName, definition: str) -> Path:
+        return self._directory / _directory_of(name) / (quote(definition, safe="") + SUFFIX)
+
+
+def _directory_of(name: VmName) -> str:
+    """Return the directory name for a VM. A long name is truncated, and a checksum is appended to keep the result unique."""
+    whole = PREFIX + quote(name, safe="")
+    return whole if len(whole) <= LONG else f"{whole[: LONG - 65]}~{checksum(name.encode())}"
+
+
+def _name_of(directory: Path) -> VmName:
+    """Return the name of the VM that owns a directory. If the directory name was truncated, read the file NAME inside it."""
+    if "~" in directory.name and (directory / NAME).exists():
+        return VmName((directory / NAME).read_text(encoding="utf-8"))
+    return VmName(unquote(directory.name.removeprefix(PREFIX)))

@@ -1,0 +1,390 @@
+"""Stores this node's replica of the ledger in an SQLite file. All calls block, and must come from the same thread.
+
+One table contains rows by kind and key, each with a checksum. The ledger version is also a row, and is updated in the same
+transaction as the data. Each `write` is atomic, even if the power fails.
+
+We use journal_mode WAL with synchronous FULL, so a durable commit needs only one append and one fsync. In SQLite's
+default mode, DELETE, a transaction commits by removing the journal, and FULL does not sync that removal. A power loss soon
+afterwards can bring the journal back and undo an acknowledged commit. In that mode, only synchronous EXTRA prevents this, and
+it needs four times as many syncs. We use locking_mode EXCLUSIVE, so SQLite needs no shared memory, and other readers of the
+file cannot block our writes.
+"""
+
+import contextlib
+import errno
+import os
+import secrets
+import shutil
+import sqlite3
+import stat
+import tempfile
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+from corolistener.core.model.rows import Version
+from corolistener.core.protocol.actions import Record
+from corolistener.core.protocol.events import LedgerRecalled
+from corolistener.effects.ledger import rollback
+from corolistener.errors import ConfigError, EffectError
+from corolistener.host import files
+from corolistener.ids import NodeId
+from corolistener.wire import rows
+
+NAME = "ledger.sqlite"
+COMPANIONS = ("", "-wal", "-shm", "-journal")
+"""Suffixes of the files that SQLite uses: the database itself and its companion files."""
+APPLICATION = 0x434C4C44
+"""SQLite's `application_id` of a ledger file: "CLLD" in ASCII."""
+SCHEMA = 1
+"""The schema version, stored as SQLite's `user_version`. Newer programs write higher values."""
+WAL = "PRAGMA journal_mode = WAL"
+TABLE = """CREATE TABLE ledger (kind TEXT, key TEXT, row TEXT, sum INTEGER, PRIMARY KEY (kind, key)) WITHOUT ROWID"""
+BESIDE = "CREATE TABLE IF NOT EXISTS beside (name TEXT PRIMARY KEY, row TEXT, sum INTEGER) WITHOUT ROWID"
+"""A table for metadata: the file's identity (`marks`), and the ledger versions that other nodes have reported (`heard`). Older
+corolistener versions ignore this table."""
+LOCK_S = 2.0
+"""How long to wait for an earlier process that still has the file locked."""
+DAMAGES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_FORMAT, sqlite3.SQLITE_ERROR}
+"""SQLite errors that indicate a damaged file. SQLITE_ERROR is included, because a missing table causes that error."""
+T = TypeVar("T")
+
+
+class Damaged(Exception):
+    """The file does not contain a ledger, or the ledger is corrupt."""
+
+
+class Unknown(Exception):
+    """The file is intact, but has a row that this version cannot read."""
+
+
+class LedgerFile:
+    """The ledger in `directory`/ledger.sqlite. The file is opened on first use, and reopened after a failure.
+
+    - `aside`: (path, reason) for each damaged or foreign file that was set aside. The caller clears this list.
+    - `place`: the path of the original file, if this object reads a temporary copy.
+    """
+
+    def __init__(self, directory: Path, place: Path | None = None) -> None:
+        self.directory, self.path = directory, directory / NAME
+        self._marked = place or self.path
+        self._counter = rollback.Counter(self._marked.parent.with_name(f"{self._marked.parent.name}.mark"))
+        self._serial = ""
+        self._marks = rollback.Marks()
+        self.aside: list[tuple[Path, str]] = []
+        self._db: sqlite3.Connection | None = None
+        self._place = (0, 0)
+        self._version = Version()
+
+    def recall(self) -> LedgerRecalled:
+        """Read the ledger. Returns an empty ledger if there is no file, or if the file was damaged and has been set aside.
+
+        A node that has lost its replica gets the ledger from the other nodes. That is safe as long as a majority of the
+        cluster, not counting this node, still has the committed changes. Losing a replica counts as one failure, like the loss
+        of a disk.
+
+        Raises ConfigError for a newer schema or an unknown row. Raises EffectError if reading fails and the file may exist, for
+        example if another process has locked it or the disk does not respond. Starting with an empty ledger in that case could
+        discard valid data.
+        """
+        try:
+            return self._guarded("recall", self._recall)
+        except EffectError:
+            if self._absent():
+                return LedgerRecalled()  # the directory cannot be written; each write will report that
+            raise
+
+    def _recall(self) -> LedgerRecalled:
+        if os.path.exists(self.path) and not os.access(self.directory, os.W_OK):
+            return self._recall_from_copy()
+        db = self._opened()
+        self._version, content = rows.whole(_content(db))
+        found, heard = _beside(db)
+        self._serial = found.serial
+        doubt = ""
+        if self._version != Version():
+            doubt = rollback.difference(found, self._marks) if found.file else ""
+            doubt = doubt or self._counter.contradicts(self._version, found.serial)
+        return LedgerRecalled(self._version, content, heard, doubt)
+
+    def _recall_from_copy(self) -> LedgerRecalled:
+        """Read the ledger from a temporary copy, because SQLite cannot read a WAL file without write access.
+
+        The database is closed first, because the copy operation closes a descriptor of the file, which drops SQLite's locks.
+        """
+        self.close()
+        with tempfile.TemporaryDirectory() as scratch:
+            for companion in COMPANIONS:
+                with contextlib.suppress(FileNotFoundError):
+                    shutil.copyfile(f"{self.path}{companion}", f"{scratch}/{NAME}{companion}")
+            copy = LedgerFile(Path(scratch), self.path)
+            recalled = copy.recall()
+            copy.close()
+        if copy.aside:
+            raise EffectError("recall", f"{self.path}: {copy.aside[0][1]}, and it cannot be put aside")
+        self._version, self._serial = recalled.version, copy._serial
+        return recalled
+
+    def _absent(self) -> bool:
+        """Return True only if the file definitely does not exist."""
+        try:
+            os.lstat(self.path)
+        except (FileNotFoundError, NotADirectoryError):
+            return True
+        except OSError:
+            pass
+        return False
+
+    def write(self, action: Record) -> None:
+        """Write a change, or the whole ledger, to the disk. If this raises EffectError, the file is unchanged.
+
+        An incremental change is rejected unless the file contains the preceding ledger version.
+        """
+        try:
+            self._guarded("Record", lambda: self._write(action))
+        except ConfigError as error:
+            raise EffectError("Record", str(error)) from None
+
+    def _write(self, action: Record) -> None:
+        db = self._opened()
+        self._keep_foreign(db, action)
+        db.execute("BEGIN IMMEDIATE")
+        found = _version(db)
+        if not action.whole and found != self._version:
+            raise EffectError(
+                "Record", f"{self.path} has version {found}, not {self._version}: the whole ledger must be rewritten"
+            )
+        if action.whole:
+            db.execute("DELETE FROM ledger")
+        _rename_first_kinds(db)
+        db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.absent(action.rows))
+        changed = [rows.encode(row) for row in (*rows.present(action.rows), action.version)]
+        db.executemany("INSERT OR REPLACE INTO ledger VALUES (?, ?, ?, ?)", [(*row, _sum(*row)) for row in changed])
+        self._write_beside(db, action)
+        db.execute("COMMIT")
+        if not self._in_place():
+            raise EffectError("Record", f"{self.path} was moved or removed while it was in use")
+        self._version = action.version
+        self._counter.write(action.version, self._serial)
+
+    def _keep_foreign(self, db: sqlite3.Connection, action: Record) -> None:
+        """Keep a copy of another cluster's ledger before it is replaced, because an administrator may need it."""
+        found = db.execute("SELECT key, row FROM ledger WHERE kind = 'owner'").fetchone() if action.whole else None
+        owner = rows.decode("owner", *found) if found is not None else None
+        if isinstance(owner, rows.Owner) and owner.owned and owner.cluster != action.rows.cluster:
+            copy = self._free("other-cluster")
+            db.execute("VACUUM INTO ?", (str(copy),))
+            self.aside.append((copy, "it belongs to another cluster"))
+
+    def _free(self, what: str) -> Path:
+        """Return an unused path in the same directory as the ledger file."""
+        return next(path for n in range(1, 1 << 30) if not os.path.lexists(path := Path(f"{self.path}.{what}-{n}")))
+
+    def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
+        """Write the metadata table: the ledger versions that other nodes have reported, and the file's identity marks.
+
+        A restored or cloned file no longer matches its marks. The marks are updated only when the whole ledger is written, so
+        such a file stays untrusted until the ledger has been fetched from other nodes. A file from an older corolistener has no
+        marks, and gets them at the first write.
+        """
+        db.execute(BESIDE)
+        if action.whole or not _beside(db)[0].file:
+            self._serial = self._serial or secrets.token_hex(8)
+            _put_beside(db, "marks", rollback.encode(self._marks._replace(serial=self._serial)))
+        _put_beside(db, "heard", rows.HEARD.encode(action.heard).decode())
+
+    def close(self) -> None:
+        """Close the file. May be called twice."""
+        db, self._db = self._db, None
+        if db is not None:
+            with contextlib.suppress(sqlite3.Error):
+                db.close()
+
+    def _guarded(self, action: str, work: Callable[[], T]) -> T:
+        """Run `work` and convert system errors to EffectError.
+
+        After a failure, the file is closed. The next call reopens the file, in case the problem has been fixed.
+        """
+        try:
+            return work()
+        except (sqlite3.Error, OSError, EffectError, ConfigError) as error:
+            self.close()
+            if isinstance(error, EffectError | ConfigError):
+                raise
+            why = files.words(error, self.path) if isinstance(error, OSError) else f"{self.path}: {error}"
+            raise EffectError(action, why) from error
+
+    def _opened(self) -> sqlite3.Connection:
+        """Return the open database.
+
+        A damaged or foreign file is set aside first. Raises OSError, sqlite3.Error, EffectError.
+        """
+        if self._db is None:
+            try:
+                self._db = self._open()
+            except (Damaged, UnicodeError, sqlite3.DatabaseError) as error:
+                self.close()
+                if isinstance(error, sqlite3.DatabaseError) and not _is_damage(error):
+                    raise
+                self._put_aside(str(error))
+                self._db = self._open()
+        return self._db
+
+    def _open(self) -> sqlite3.Connection:
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not os.access(self.directory, os.W_OK):
+            raise OSError(errno.EROFS, "cannot be written", str(self.directory))
+        if not os.path.lexists(self.path):
+            self._create()
+        self._place = self._ours()
+        # Read the marks before SQLite locks the file: `marks_of` closes a descriptor, which drops all our locks on the file.
+        self._marks = rollback.marks_of(self._marked, "")
+        db = self._connected()
+        schema, application = _number(db, "user_version"), _number(db, "application_id")
+        if application != APPLICATION or schema < 1:
+            raise Damaged("it belongs to another program, or is truncated")
+        if schema > SCHEMA:
+            why = f"a newer corolistener wrote it (schema {schema}, this one knows {SCHEMA}): upgrade corolistener"
+            raise ConfigError(str(self.path), 0, why)
+        db.execute(WAL).fetchall()
+        try:
+            _examine(db)
+        except Unknown as error:
+            why = f"a newer corolistener wrote it ({error}): upgrade corolistener"
+            raise ConfigError(str(self.path), 0, why) from None
+        return db
+
+    def _create(self) -> None:
+        """Create a file with an empty ledger.
+
+        If the creation fails, the file is removed. So a file that exists but lacks the ledger table must be damaged.
+        """
+        with files.opened(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
+            pass
+        try:
+            made = f"PRAGMA user_version = {SCHEMA}; PRAGMA application_id = {APPLICATION}; {TABLE}"
+            self._connected().executescript(f"{WAL}; BEGIN; {made}; COMMIT")
+            files.sync_directory(self.directory)
+            files.sync_directory(self.directory.parent)
+            self.close()
+        except BaseException:
+            self.close()
+            for companion in COMPANIONS:
+                with contextlib.suppress(OSError):
+                    os.unlink(f"{self.path}{companion}")
+            raise
+
+    def _connected(self) -> sqlite3.Connection:
+        if self._db is None:
+            self._db = db = sqlite3.connect(self.path, timeout=LOCK_S, isolation_level=None, check_same_thread=False)
+            # Tolerate invalid UTF-8 here. The checksum test detects a damaged row later.
+            db.text_factory = lambda text: text.decode("utf-8", "surrogateescape")
+            for pragma in ("locking_mode = EXCLUSIVE", "synchronous = FULL"):
+                db.execute(f"PRAGMA {pragma}").fetchall()
+        return self._db
+
+    def _ours(self) -> tuple[int, int]:
+        """Set the file's mode to 0600 and return its device and inode.
+
+        Raises Damaged unless the file is a regular file that we own.
+        """
+        look = os.lstat(self.path)
+        if not stat.S_ISREG(look.st_mode) or look.st_uid != os.geteuid():
+            raise Damaged("it is not a regular file owned by this user")
+        if stat.S_IMODE(look.st_mode) != 0o600:
+            os.chmod(self.path, 0o600)
+        return look.st_dev, look.st_ino
+
+    def _in_place(self) -> bool:
+        """Whether the database and its WAL are still at their paths. The next daemon would not find files that were moved."""
+        try:
+            look = os.lstat(self.path)
+            os.lstat(f"{self.path}-wal")
+        except FileNotFoundError:
+            return False
+        return (look.st_dev, look.st_ino) == self._place
+
+    def _put_aside(self, why: str) -> None:
+        """Rename the database and its companion files instead of deleting them, so that an administrator can inspect them."""
+        there = self._free("damaged")
+        for companion in COMPANIONS:
+            with contextlib.suppress(FileNotFoundError):
+                os.rename(f"{self.path}{companion}", f"{there}{companion}")
+        files.sync_directory(self.directory)
+        self.aside.append((there, why))
+
+
+def _examine(db: sqlite3.Connection) -> None:
+    """Check the whole file. Raises Damaged if any part is corrupt, and Unknown."""
+    told = db.execute("PRAGMA quick_check(1)").fetchone()[0]
+    if told != "ok":
+        raise Damaged(str(told).splitlines()[0])
+    _content(db)
+    _beside(db)
+
+
+def _content(db: sqlite3.Connection) -> list[rows.Row]:
+    """Return all rows of the ledger. Raises Damaged if a row is corrupt.
+
+    Raises Unknown if a row with a correct checksum cannot be read. Every replica may have that row, so the file must be kept.
+    """
+    stored = db.execute("SELECT kind, key, row, sum FROM ledger").fetchall()
+    for kind, key, text, total in stored:
+        if _sum(kind, key, text) != total:
+            raise Damaged(f"the row {kind} {key!r} has a wrong checksum")
+    try:
+        found = [rows.decode(kind, key, text) for kind, key, text, _ in stored]
+    except (ValueError, TypeError, AttributeError, RecursionError) as error:
+        raise Unknown(str(error)) from error
+    if found and not any(isinstance(row, Version) for row in found):
+        raise Damaged("it has no version")
+    return found
+
+
+def _rename_first_kinds(db: sqlite3.Connection) -> None:
+    """Give the rows of the first release their kinds of today, so that a change can replace or remove them."""
+    for first, kind in rows.FIRST_KINDS.items():
+        for key, text in db.execute("SELECT key, row FROM ledger WHERE kind = ?", (first,)).fetchall():
+            db.execute(
+                "UPDATE ledger SET kind = ?, sum = ? WHERE kind = ? AND key = ?", (kind, _sum(kind, key, text), first, key)
+            )
+
+
+def _beside(db: sqlite3.Connection) -> tuple[rollback.Marks, tuple[tuple[NodeId, Version], ...]]:
+    """Return the stored marks and the ledger versions of other nodes. Both are empty in an older file. Raises Damaged."""
+    if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'beside'").fetchall():
+        return rollback.Marks(), ()
+    found = {}
+    for name, text, total in db.execute("SELECT name, row, sum FROM beside"):
+        if _sum("beside", name, text) != total:
+            raise Damaged(f"the metadata row {name!r} has a wrong checksum")
+        found[name] = text
+    try:
+        heard = rows.HEARD.decode(found.get("heard", "[]"))
+        return rollback.decode(found["marks"]) if "marks" in found else rollback.Marks(), heard
+    except (ValueError, TypeError, RecursionError) as error:
+        raise Damaged(str(error)) from error
+
+
+def _put_beside(db: sqlite3.Connection, name: str, text: str) -> None:
+    db.execute("INSERT OR REPLACE INTO beside VALUES (?, ?, ?)", (name, text, _sum("beside", name, text)))
+
+
+def _version(db: sqlite3.Connection) -> Version:
+    found = db.execute("SELECT kind, key, row FROM ledger WHERE kind = 'version'").fetchone()
+    version = rows.decode(*found) if found is not None else Version()
+    assert isinstance(version, Version)
+    return version
+
+
+def _is_damage(error: sqlite3.DatabaseError) -> bool:
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF in DAMAGES
+
+
+def _sum(kind: str, key: str, text: str) -> int:
+    return zlib.crc32(f"{kind}\0{key}\0{text}".encode())
+
+
+def _number(db: sqlite3.Connection, pragma: str) -> int:
+    return int(db.execute(f"PRAGMA {pragma}").fetchone()[0])

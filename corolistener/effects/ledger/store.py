@@ -1,0 +1,48 @@
+"""The effect of lane `store`: writes this node's replica of the ledger to disk, so that it survives a power loss.
+
+The calls run in a separate thread, one after the other. So a hanging disk cannot block the daemon, and a delayed write cannot
+overwrite a newer write. After a failure or a timeout, the next write stores the whole ledger instead of only a change.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TypeVar
+
+from corolistener.core.protocol.actions import Record
+from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
+from corolistener.effects.ledger.sqlite import LedgerFile
+
+T = TypeVar("T")
+Aside = Callable[[Path, str], None]
+
+
+class Memory:
+    """Stores the ledger in a directory. The callback `aside` gets the new path of a rejected ledger file, and the reason."""
+
+    def __init__(self, directory: str, aside: Aside) -> None:
+        self._file, self._aside = LedgerFile(Path(directory)), aside
+        self._thread = ThreadPoolExecutor(1, "memory")
+
+    async def recall(self) -> LedgerRecalled:
+        """Load the ledger from disk. Raises ConfigError or EffectError if it cannot be read (see `LedgerFile.recall`)."""
+        return await self._in_thread(self._file.recall)
+
+    async def perform(self, action: Record) -> Outcome:
+        """Carry out one action of lane `store`. Raises EffectError with the system's error message."""
+        await self._in_thread(lambda: self._file.write(action))
+        return Outcome(Result.DONE)
+
+    async def close(self) -> None:
+        """Complete the current write, then close the file and stop the thread."""
+        await self._in_thread(self._file.close)
+        self._thread.shutdown(wait=False)
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+        finally:
+            found, self._file.aside = self._file.aside, []
+            for path, why in found:
+                self._aside(path, why)

@@ -1,0 +1,161 @@
+"""Monitors corosync's links: between this node and its peers, and among the peers.
+
+A connected link shows that a node is alive. The core needs this information while it waits for a lost node. The information is
+also used to verify that a fenced node is really off. The links among the peers reveal partial connectivity: two nodes cannot
+reach each other, but both reach a third node. corosync cannot form a stable ring in that case (core/membership/connectivity).
+"""
+
+import asyncio
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+
+from corolistener.core.protocol.events import Linked, LinksSurveyed
+from corolistener.corosync.cmap import Cmap, Map
+from corolistener.corosync.errors import CsError, NotExist, TryAgain
+from corolistener.effects.peer.pull import Answered
+from corolistener.errors import EffectError
+from corolistener.host.threads import detached, started
+from corolistener.ids import NodeId
+
+BUSY_S, AGAIN_S = 1.0, 0.01
+"""BUSY_S: the total seconds for retrying a request while corosync is busy. AGAIN_S: the seconds between two attempts."""
+LOOK_S = 1.0
+FRESH_S, STALE_S = 0.5, 30.0
+"""FRESH_S: the seconds that another node's request waits for corosync. STALE_S: the maximum age of the links sent instead."""
+PREFIX = "stats.knet.node"
+
+
+def linked_nodes() -> tuple[NodeId, ...]:
+    """Return the nodes to which knet has a connected link, sorted; () if corosync uses another transport.
+
+    Raises EffectError if corosync does not report the link state. If corosync hangs, the call blocks without a timeout.
+    """
+    until = time.monotonic() + BUSY_S
+    while True:
+        try:
+            with Cmap(Map.STATS) as counters:
+                keys = [key for key in counters.keys(PREFIX) if key.endswith(".connected") and _connected(counters, key)]
+            return tuple(sorted({NodeId(int(key.removeprefix(PREFIX).partition(".")[0])) for key in keys}))
+        except TryAgain as error:
+            if time.monotonic() >= until:
+                raise EffectError("links", f"corosync does not say which links are connected: {error}") from None
+            time.sleep(AGAIN_S)
+        except CsError as error:
+            raise EffectError("links", f"corosync does not say which links are connected: {error}") from None
+
+
+def _connected(counters: Cmap, key: str) -> bool:
+    try:
+        return bool(counters.get(key))
+    except NotExist:  # the node has just been removed
+        return False
+
+
+async def linked(node: NodeId) -> bool:
+    """Return whether knet has a connected link to the node. Raises EffectError if corosync does not report the link state."""
+    return node in await detached(linked_nodes)
+
+
+class RecentLinks:
+    """A callable that returns this node's links for the surveys of other nodes, even while corosync is busy. Thread-safe.
+
+    corosync answers no client while it forms a ring, and it forms rings all the time if a link is missing. If this node then
+    reported no links, or answered too late, the node that must leave the ring would conclude that the others need it.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._query: Future[tuple[NodeId, ...]] | None = None
+        self._last: tuple[float, tuple[NodeId, ...]] = (0.0, ())
+
+    def __call__(self) -> tuple[NodeId, ...]:
+        """Return the links, or the last known ones if corosync takes longer than FRESH_S. Raises EffectError if it is down."""
+        with self._lock:
+            if self._query is None or self._query.done():
+                self._query = started(self._ask)
+            query = self._query
+        try:
+            return query.result(FRESH_S)
+        except TimeoutError:
+            pass
+        except EffectError as error:
+            if not isinstance(error.__context__, TryAgain):
+                raise
+        at, links = self._last
+        return links if time.monotonic() < at + STALE_S else ()
+
+    def _ask(self) -> tuple[NodeId, ...]:
+        links = linked_nodes()
+        self._last = time.monotonic(), links
+        return links
+
+
+class Links:
+    """Every LOOK_S seconds, polls the links to the nodes that the core is waiting for, and reports changes.
+
+    - `awaited`: returns the nodes that the core is waiting for.
+    - `observe`: is called with a `Linked` event after each change.
+    """
+
+    def __init__(self, awaited: Callable[[], Iterable[NodeId]], observe: Callable[[Linked], None]) -> None:
+        self._awaited, self._observe = awaited, observe
+        self._told: tuple[NodeId, ...] = ()
+
+    async def watch(self) -> None:
+        """Poll the links until cancelled. If the query to corosync fails, all nodes are treated as having no link."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            await self.look()
+
+    async def look(self) -> None:
+        """Poll the links to the nodes that the core is waiting for."""
+        found: tuple[NodeId, ...] = ()
+        if awaited := set(self._awaited()):
+            with contextlib.suppress(EffectError):
+                found = tuple(node for node in await detached(linked_nodes) if node in awaited)
+        if found != self._told:
+            self._told = found
+            self._observe(Linked(found))
+
+
+class Survey:
+    """Polls the links between all nodes every LOOK_S seconds while the core needs this data, and reports changes.
+
+    - `wanted`: returns True while the core needs the data.
+    - `answers`: queries the other nodes for their links. The call blocks.
+    - `observe`: is called with a `LinksSurveyed` event after each change.
+    """
+
+    def __init__(
+        self,
+        me: NodeId,
+        wanted: Callable[[], bool],
+        answers: Callable[[], Iterable[Answered]],
+        observe: Callable[[LinksSurveyed], None],
+    ) -> None:
+        self._me, self._wanted, self._answers, self._observe = me, wanted, answers, observe
+        self._told: LinksSurveyed | None = None
+
+    async def watch(self) -> None:
+        """Check the links periodically until cancelled."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if self._wanted():
+                await self.look()
+            else:
+                self._told = None
+
+    async def look(self) -> None:
+        """Poll the links once. If the local corosync is down, every node that answers counts as linked to this node."""
+        links = {each.node: each.hears for each in await detached(self._answers)}
+        try:
+            links[self._me] = await detached(linked_nodes)
+        except EffectError:
+            links[self._me] = tuple(sorted(links))
+        found = LinksSurveyed(tuple(sorted(links.items())))
+        if found != self._told:
+            self._told = found
+            self._observe(found)

@@ -1,0 +1,1 @@
+"""The master's service: its hooks, its processes and its lock files."""

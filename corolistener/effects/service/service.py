@@ -1,0 +1,300 @@
+"""The effect of lane `service`: starts and stops the service (VMmanager) on the master, through replaceable hook scripts.
+
+The contract of a hook (behaviour, "Hooks"): its first argument is the requested action. It gets its parameters as JSON on
+stdin, and also in COROLISTENER_* environment variables. The rest of its environment is minimal. Exit status 0 means done, and
+75 means try again later. Any other status is a failure, and the last line on stderr gives the reason. host/programs runs and
+kills hooks.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Protocol
+
+from corolistener.core.protocol.actions import (
+    BackgroundAction,
+    FollowDatabase,
+    KillService,
+    RelocateVms,
+    StartService,
+    StopService,
+    TakeDatabase,
+)
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.effects.service import processes
+from corolistener.errors import EffectError
+from corolistener.host.programs import Programs as Running
+from corolistener.host.programs import how, remedy
+
+STARTED = "service.started"
+"""A marker file in the run directory. It exists from just before the service starts until a successful stop or kill."""
+STATUS_S = 10.0
+KILL_S = 2.0
+"""Timeout for each step of killing the service: killing its processes directly, and running the hook's `kill` command."""
+RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
+OUTPUT_MOST = 1000
+"""Maximum number of characters of a hook's stderr that are logged. Only the end of longer output is kept."""
+DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
+UNFIT_S = 600.0
+"""How long a failed database promotion is reported as a problem of this node. The problem must expire so that a promotion is
+tried again. Only a new attempt can show that the cause is fixed."""
+NO_REPLICA = (
+    "this node has `replication: off`, so the service waits for a node with a replica;"
+    " to use old data that is here, run `corolistener node edit NODE --replication on`"
+)
+
+Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None
+"""A value that is passed to a hook. Lists can be long, so they are passed on stdin and not in the environment."""
+
+
+class Programs(Protocol):
+    """The programs that control the service.
+
+    - `hook` starts and stops the service. The hook receives `unit`, the name of the service's systemd unit.
+    - `moved`, if set, runs after the service has moved to this node.
+    - `relocate`, if set, chooses new nodes for lost VMs.
+    """
+
+    @property
+    def hook(self) -> str: ...
+    @property
+    def unit(self) -> str | None: ...
+    @property
+    def moved(self) -> str | None: ...
+    @property
+    def relocate(self) -> str | None: ...
+
+
+class Service:
+    """Runs the hooks of the service, one at a time.
+
+    For example, a stop begins only after the hook of a cancelled start has exited. `kill` and `status` do not wait for other
+    hooks.
+
+    - `mark`: the path of the run directory. It is set as an environment variable to identify the hooks and their children.
+    - `database`: the parameters and the path of the hook that controls the service's PostgreSQL server (`database_hook`). Empty
+      if the service has no such server.
+    - `facts`: values from the settings that are passed to every hook.
+    - `say`: writes a log entry, given the log code and the fields as keyword arguments.
+    """
+
+    def __init__(
+        self,
+        programs: Programs,
+        corosync_conf: str,
+        mark: str = "",
+        database: Mapping[str, str] | None = None,
+        facts: Mapping[str, str] | None = None,
+        say: Callable[..., None] = lambda code, **fields: None,
+    ) -> None:
+        self._facts, self._say = dict(facts or {}), say
+        self._failed: dict[str, tuple[float, str]] = {}
+        self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
+        self._mark = {processes.MARK: mark} if mark else {}
+        self._started = Path(mark, STARTED) if mark else None
+        self._turn = asyncio.Lock()
+        self._running = Running()
+
+    def configure(self, programs: Programs, database: Mapping[str, str], facts: Mapping[str, str] | None = None) -> None:
+        """Set the hooks, database settings and hook variables for subsequent actions. Clears the recorded failures."""
+        self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
+        self._failed.clear()
+
+    def problems(self) -> tuple[str, ...]:
+        """Return the recent failures of the database hook's `follow` and `promote` commands.
+
+        After such a failure, this node's database should not become the primary.
+        """
+        return tuple(why for at, why in self._failed.values() if time.monotonic() < at + UNFIT_S)
+
+    async def open(self) -> None:
+        """Do nothing, because hooks need no preparation."""
+
+    async def close(self) -> None:
+        """Close the stderr pipes of hooks that have exited. Their background processes keep running."""
+        self._running.close()
+
+    async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
+        """Carry out one action of lane `service`. Cancelling terminates the hook. Raises EffectError if the hook cannot run."""
+        if isinstance(action, StartService):
+            self._record(started=True)
+        outcome = await self._perform(action)
+        if isinstance(action, StopService | KillService) and outcome.result is Result.DONE:
+            self._record(started=False)
+        return outcome
+
+    def started(self) -> bool:
+        """Return whether a daemon has started or found the service in this boot, and no successful stop followed."""
+        return self._started is not None and os.path.exists(self._started)
+
+    def adopted(self) -> None:
+        """Record that the service was found running, so that the next daemon knows this even if the hook answers too late."""
+        self._record(started=True)
+
+    def _record(self, started: bool) -> None:
+        if self._started is not None:
+            with contextlib.suppress(OSError):  # without the marker file, the next daemon relies on the hook's `status`
+                self._started.touch(0o600) if started else self._started.unlink()
+
+    async def _perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
+        match action:
+            case StartService():
+                more: dict[str, Fact] = {"reason": action.reason.value, "ring": str(action.until.ring), "ports": action.ports}
+                return await self._outcome("StartService", self._programs.hook, "start", more)
+            case StopService():
+                stopped = await self._outcome("StopService", self._programs.hook, "stop", {"reason": action.reason.value})
+                return stopped if stopped.result is not Result.DONE else await self._of_database("StopService", "demote")
+            case KillService():
+                return await self._kill_all(action.reason.value)
+            case FollowDatabase():
+                return await self._of_database("FollowDatabase", "follow", primary=action.primary, node=action.name)
+            case RelocateVms():
+                return await self._relocate(action)
+            case TakeDatabase(stale=True):
+                return Outcome(Result.FAILED, NO_REPLICA)
+            case TakeDatabase():
+                promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas))
+                if promoted.result is not Result.DONE or (self._database and self._programs.moved is None):
+                    return promoted
+                if self._programs.moved is None:
+                    return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
+                more = {"former": action.former, "ring": str(action.until.ring)}
+                return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
+
+    async def _relocate(self, action: RelocateVms) -> Outcome:
+        if self._programs.relocate is None:
+            return Outcome(Result.SUPERSEDED)  # the hook has been removed from the settings meanwhile
+        facts: dict[str, Fact] = {
+            "vms": [
+                {"name": row.vm.name, "uuid": row.vm.uuid, "memory_mib": row.vm.memory_kib // 1024, "node": row.node}
+                for row in action.vms
+            ],
+            "nodes": [{"id": node.id, "name": node.name, "address": node.address} for node in action.nodes],
+        }
+        return await self._outcome("RelocateVms", self._programs.relocate, "relocate", facts)
+
+    async def _of_database(self, action: str, verb: str, **facts: str) -> Outcome:
+        """Run the hook that controls the service's PostgreSQL server. Returns DONE at once if no database is configured."""
+        if not self._database:
+            return Outcome(Result.DONE)
+        hook = self._database["database_hook"]
+        outcome = await self._outcome(action, hook, verb, self._database | facts, {})
+        if outcome.result is Result.FAILED and verb != "demote":
+            self._failed[verb] = time.monotonic(), "database" + outcome.why.removeprefix(hook)
+        elif outcome.result is Result.DONE and verb == "promote":
+            self._failed.clear()
+        elif outcome.result is Result.DONE:
+            self._failed.pop(verb, None)
+        return outcome
+
+    async def _kill_all(self, reason: str) -> Outcome:
+        """Kill the service and its database at the same time, without waiting for other hooks."""
+        outcomes = await asyncio.gather(self._kill(reason), self._kill_database())
+        return next((each for each in outcomes if each.result is not Result.DONE), outcomes[0])
+
+    async def _kill_database(self) -> Outcome:
+        if not self._database:
+            return Outcome(Result.DONE)
+        hook = self._database["database_hook"]
+        code, last = await self._hooked("KillService", hook, "kill", self._database, {})
+        return Outcome(Result.DONE) if code == 0 else Outcome(Result.FAILED, _ended(hook, "kill", code, last))
+
+    async def _kill(self, reason: str) -> Outcome:
+        """Kill the service in three steps.
+
+        First kill the processes that are marked by our environment variable. Then run the hook's `kill`, which handles unmarked
+        processes such as a systemd unit. Finally kill any marked processes that have appeared meanwhile.
+        """
+        hook = self._programs.hook
+        await asyncio.to_thread(self._kill_marked)
+        try:
+            async with asyncio.timeout(KILL_S):
+                code, last = await self._hooked("KillService", hook, "kill", {"reason": reason}, {})
+        except TimeoutError:
+            code, last = TRY_LATER, f"no end within {KILL_S:.0f} s"
+        left = await asyncio.to_thread(self._kill_marked)
+        if left:
+            return Outcome(Result.FAILED, f"still running after SIGKILL: process {', '.join(map(str, left))}")
+        if code == 0:
+            return Outcome(Result.DONE)
+        # Older hooks do not support `kill`. The kill still counts as successful if `status` reports a stopped service.
+        if await self._runs(hook, {}, KILL_S):
+            return Outcome(Result.FAILED, _ended(hook, "kill", code, last))
+        return Outcome(Result.DONE)
+
+    def _kill_marked(self) -> tuple[int, ...]:
+        return processes.kill(self._mark[processes.MARK], KILL_S / 2) if self._mark else ()
+
+    async def running(self) -> bool:
+        """Whether the service runs here, or the local database is a primary. Raises EffectError if a status hook fails."""
+        if await self._runs(self._programs.hook, {}, STATUS_S):
+            return True
+        return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
+
+    async def _runs(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
+        """Run the hook's `status`. Returns True for exit code 0 and False for 3, as in LSB. Otherwise raises EffectError."""
+        try:
+            async with asyncio.timeout(within_s):
+                code, last = await self._hooked("status", hook, "status", facts, self._mark)
+        except TimeoutError:
+            raise EffectError("status", f"{hook} status: no answer for {within_s:.0f} s") from None
+        if code not in (RUNNING, NOT_RUNNING):
+            raise EffectError("status", _ended(hook, "status", code, last))
+        return code == RUNNING
+
+    async def _outcome(
+        self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str] | None = None
+    ) -> Outcome:
+        async with self._turn:
+            code, last = await self._hooked(action, program, verb, more, self._mark if mark is None else mark)
+        if code == 0:
+            return Outcome(Result.DONE)
+        return Outcome(Result.LATER if code == TRY_LATER else Result.FAILED, _ended(program, verb, code, last))
+
+    async def _hooked(
+        self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]
+    ) -> tuple[int, str]:
+        """Run a hook. Returns its exit status (negative for a signal) and its last line of stderr.
+
+        On cancellation, this method terminates the hook and waits for the hook to exit.
+        """
+        environment, stdin = self.inputs(verb, more)
+        began = time.monotonic()
+
+        def log(status: int, lines: list[str]) -> None:
+            ms, output = round((time.monotonic() - began) * 1000), "\n".join(lines)[-OUTPUT_MOST:]
+            self._say("hook-ran", hook=os.path.basename(program), verb=verb, status=status, ms=ms, output=output)
+            for lost in filter(None, map(DISCARDED.fullmatch, lines)):
+                self._say("database-discarded", transactions=lost[1], bytes=lost[2])
+
+        try:
+            hook = await self._running.run(
+                (program, verb), environment | dict(mark), stdin.encode(), lambda ended: log(ended.code, ended.lines())
+            )
+        except OSError as error:
+            why = f"hook {program} {remedy(error, '[database]' if 'database_hook' in more else '[service]')}"
+            log(CANNOT_RUN, [why])
+            raise EffectError(action, why) from error
+        return hook.code, hook.last_line()
+
+    def inputs(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
+        """Return the environment variables and the standard input for a hook. `more` has the values specific to this call."""
+        facts: dict[str, Fact] = {"action": verb, "corosync_conf": self._corosync_conf, "service_unit": self._programs.unit}
+        facts |= {**self._facts, **more}
+        variables = {f"COROLISTENER_{name.upper()}": _text(fact) for name, fact in facts.items() if not isinstance(fact, list)}
+        return variables, json.dumps(facts) + "\n"
+
+
+def _ended(program: str, verb: str, code: int, last: str) -> str:
+    return f"{program} {verb}: {how(code)}" + (f": {last}" if last else "")
+
+
+def _text(fact: Fact) -> str:
+    if fact is None:
+        return ""
+    return " ".join(map(str, fact)) if isinstance(fact, tuple) else str(fact)

@@ -1,0 +1,1 @@
+"""The directories that the daemon writes to: their permissions, their format and their lock."""

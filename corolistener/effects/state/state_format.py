@@ -1,0 +1,28 @@
+"""The version of the files in the state directory, and of the event buffer in the run directory.
+
+The ledger, the event store and journals also have versions of their own. Raise FORMAT if an older daemon would misread a file.
+"""
+
+import contextlib
+from pathlib import Path
+
+from corolistener.errors import ConfigError
+from corolistener.host import files
+
+NAME = "format"
+FORMAT = 1
+"""A directory without the file has format 1."""
+SIZE_MOST = 64
+
+
+def require(directory: str) -> None:
+    """Record the format in the state directory. Raises ConfigError if a newer version wrote the directory. Blocks."""
+    path, found = Path(directory, NAME), 0
+    with contextlib.suppress(OSError, ValueError):
+        found = int(files.read(path, SIZE_MOST, follow=False)[0])
+    if found > FORMAT:
+        why = f"a newer corolistener wrote this directory (format {found}, this one knows {FORMAT}): upgrade corolistener"
+        raise ConfigError(directory, 0, why)
+    if found != FORMAT:
+        with contextlib.suppress(OSError):  # a daemon starts on a full or read-only disk too
+            files.put(path, b"%d\n" % FORMAT, files.Owner(0o600), path.with_suffix(".new"))

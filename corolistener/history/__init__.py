@@ -1,0 +1,1 @@
+"""Derives states and incidents from what the daemon has decided and logged."""

@@ -1,0 +1,1 @@
+"""Tools for the local machine that effects and commands share: files, threads, programs, names and systemd."""

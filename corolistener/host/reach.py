@@ -1,0 +1,82 @@
+"""Tests whether ports of other machines are reachable: TCP with a connection attempt, UDP with corosync's ping statistics. Also
+tests whether a local port is free. Blocks."""
+
+import asyncio
+import os
+import socket
+from collections.abc import Iterable
+from enum import Enum
+
+from corolistener.corosync.cmap import Cmap, Map
+from corolistener.corosync.errors import CsError
+from corolistener.errors import EffectError
+from corolistener.host.resolver import Address
+from corolistener.ids import NodeId
+
+PREFIX = "stats.knet.node"
+PINGS = 8
+"""Number of unanswered pings after which a link is considered broken. corosync pings each link at least twice a second."""
+
+Place = tuple[str, int]
+"""An address and a TCP port."""
+
+
+class Reached(Enum):
+    """The result of connecting to a TCP port. CLOSED means that the connection was refused."""
+
+    OPEN = "open"
+    CLOSED = "closed"
+    SILENT = "silent"
+
+
+def reach(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
+    """Connect to all ports in parallel. A port is SILENT if the attempt times out, or a router or firewall reports an error."""
+
+    async def all_of_them() -> dict[Place, Reached]:
+        wanted = tuple(places)
+        return dict(zip(wanted, await asyncio.gather(*(_connect(place, timeout_s) for place in wanted)), strict=True))
+
+    return asyncio.run(all_of_them())
+
+
+async def _connect(place: Place, timeout_s: float) -> Reached:
+    try:
+        async with asyncio.timeout(timeout_s):
+            _, writer = await asyncio.open_connection(*place)
+    except ConnectionRefusedError:
+        return Reached.CLOSED
+    except OSError:  # this includes TimeoutError
+        return Reached.SILENT
+    writer.transport.abort()
+    return Reached.OPEN
+
+
+def silent_links() -> tuple[tuple[NodeId, int], ...]:
+    """Return the sorted (node, link number) pairs of the links on which corosync's pings get no answer.
+
+    The result is empty if the transport is not knet. Raises EffectError if corosync's statistics cannot be read.
+    """
+    try:
+        with Cmap(Map.STATS) as counters:
+            values = dict(counters.iterate(PREFIX))
+    except CsError as error:
+        raise EffectError("links", f"corosync does not say which links are connected: {error}") from None
+    found = []
+    for key in values:
+        link, _, name = key.rpartition(".")
+        if name == "connected" and not values[key] and int(values.get(f"{link}.tx_ping_packets", 0)) >= PINGS:
+            node, _, number = link.removeprefix(PREFIX).partition(".link")
+            found.append((NodeId(int(node)), int(number)))
+    return tuple(sorted(found))
+
+
+def taken(address: Address, port: int, kind: socket.SocketKind) -> str:
+    """Try to bind a local port. Returns the error message, or "" if the port is free."""
+    with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, kind) as probe:
+        if kind is socket.SOCK_STREAM:  # closed connections (TIME_WAIT) must not make the port look busy
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((str(address), port))
+        except OSError as error:
+            return os.strerror(error.errno or 0)
+    return ""

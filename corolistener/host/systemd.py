@@ -1,0 +1,182 @@
+"""Installs, enables and restarts the systemd units of corosync and corolistener. Blocks."""
+
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from corolistener.errors import EffectError
+from corolistener.host import files
+
+SYSTEMD = Path("/run/systemd/system")
+"""This directory exists if systemd runs."""
+UNITS = ("corosync.service", "corolistener.service")
+DAEMON = UNITS[1:]
+"""Only the daemon's systemd unit, for commands that must not affect corosync."""
+COROSYNC_PID = Path("/run/corosync.pid")
+ALONE = "--job-mode=ignore-dependencies"
+LIMIT_S = 200.0
+"""Timeout of systemctl: longer than the start and stop timeouts of both units together."""
+LEAVE_S = 400.0
+"""Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the unit's TimeoutStopSec=."""
+
+
+def systemd() -> bool:
+    """Return whether systemd runs on this machine."""
+    return SYSTEMD.is_dir() and shutil.which("systemctl") is not None
+
+
+def install(wanted: Mapping[Path, Path]) -> list[str]:
+    """Copy files; `wanted` maps each destination to its source. Existing files are kept. Returns one message for each file that
+    was written or that differs from its source. Raises EffectError."""
+    told = []
+    for place, source in wanted.items():
+        try:
+            text = source.read_bytes()
+            if not place.exists():
+                place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+                files.put(place, text, files.Owner(0o644), place.with_name(f".{place.name}.new"))
+                told.append(f"wrote {place}")
+            elif place.read_bytes() != text:
+                told.append(f"kept {place}, although it differs from {source}")
+        except OSError as error:
+            raise EffectError("install", files.words(error, place)) from None
+    return told
+
+
+def disable(unit: str) -> bool:
+    """Disable a unit without stopping it. Returns False if it was not enabled."""
+    if _run("is-enabled", unit).returncode:
+        return False
+    _must("disable", unit)
+    return True
+
+
+def restart_running(*units: str) -> None:
+    """Restart each of the units if it exists and is running."""
+    for unit in units:
+        _run("try-restart", unit)
+
+
+def add_socket(service: str, socket: str) -> None:
+    """Enable an additional socket unit for a systemd service, and restart the service.
+
+    On failure, disables the socket again and raises EffectError.
+    """
+    # systemd does not start a socket while the socket's service runs. Stopping the service first is unreliable, because any
+    # client activates the service again. So a single systemd job must start both units.
+    _must("enable", "--no-reload", socket)
+    try:
+        _must("add-wants", service, socket)
+        _must("restart", service)
+    except EffectError:
+        remove_socket(service, socket)
+        raise
+
+
+def remove_socket(service: str, socket: str) -> None:
+    """Undo `add_socket`. Raises EffectError."""
+    _run("disable", "--now", socket)
+    restart_running(service)
+
+
+class Before(NamedTuple):
+    """The units that were enabled and the units that were active before a command changed them."""
+
+    enabled: frozenset[str]
+    active: frozenset[str]
+
+
+def observe(which: Sequence[str] = UNITS) -> Before:
+    """Return which of the units are enabled and which are active. Raises EffectError."""
+    found = [frozenset(unit for unit in which if _run(verb, unit).returncode == 0) for verb in ("is-enabled", "is-active")]
+    return Before(*found)
+
+
+def withdraw(before: Before, which: Sequence[str] = UNITS) -> None:
+    """Stop the units, and disable each unit that was not enabled in `before`. Raises EffectError.
+
+    Call this before restoring the configuration files.
+    """
+    _run("stop", *reversed(which))
+    for unit in set(which) - before.enabled:
+        _run("disable", unit)
+
+
+def resume(before: Before) -> None:
+    """Start the units that were active in `before`, with the current configuration files. Raises EffectError."""
+    _must("daemon-reload")
+    for unit in UNITS:
+        if unit in before.active:
+            _must("start", unit)
+
+
+def restart(which: Sequence[str] = UNITS, only_start: bool = False) -> None:
+    """Enable and restart the units, and wait until they run. Raises EffectError.
+
+    If `only_start` is True, units that already run are not restarted.
+    """
+    _must("daemon-reload")
+    _must("enable", *which)
+    # Handle one unit at a time, so that an error names the failed unit. Only the first unit needs a restart, because restarting
+    # corosync also restarts the daemon (PartOf=).
+    for unit in which:
+        _must("start" if only_start or unit != which[0] else "restart", unit)
+
+
+def leave() -> None:
+    """Stop the daemon, and then stop corosync. The daemon moves its VMs to other nodes before it exits. Raises EffectError."""
+    for unit in reversed(UNITS):
+        _must("stop", unit, limit_s=LEAVE_S)
+
+
+def stop_soon() -> None:
+    """Ask systemd to stop corosync and the daemon. Does not wait, so the daemon itself can call this. Raises EffectError."""
+    _must("stop", "--no-block", *UNITS)
+
+
+def stops_corosync() -> bool:
+    """Return whether systemd is stopping corosync at this moment. Raises EffectError."""
+    return systemd() and _run("is-active", UNITS[0]).stdout.strip() == "deactivating"
+
+
+def stop_corosync() -> None:
+    """Stop corosync, but keep the daemon running. Raises EffectError.
+
+    A normal stop would also stop the daemon, because of PartOf= in the daemon's unit.
+    """
+    _must(ALONE, "stop", UNITS[0])
+
+
+def start_corosync() -> None:
+    """Start corosync, but do not wait for it, because the unit first fetches the newest corosync.conf. Raises EffectError."""
+    _must(ALONE, "start", "--no-block", UNITS[0])
+
+
+def end_corosync() -> None:
+    """Send SIGTERM to corosync. Its unit then starts it again (Restart=always). Raises OSError.
+
+    corosync's own shutdown request needs a working ring. So does `systemctl restart`, whose ExecStop= sends that request.
+    """
+    pid = COROSYNC_PID.read_text().strip()
+    if not pid.isdigit() or Path("/proc", pid, "comm").read_text() != "corosync\n":
+        raise OSError(f"{COROSYNC_PID} does not name corosync")
+    os.kill(int(pid), signal.SIGTERM)
+
+
+def _must(*words: str, limit_s: float = LIMIT_S) -> None:
+    done = _run(*words, limit_s=limit_s)
+    if done.returncode:
+        log = f"; `journalctl -u {words[-1]}` says why" if {"start", "restart"} & set(words) else ""
+        said = (done.stderr.strip().splitlines() or [f"exit status {done.returncode}"])[0]
+        raise EffectError(f"systemctl {' '.join(words)}", f"{said}{log}")
+
+
+def _run(*words: str, limit_s: float = LIMIT_S) -> subprocess.CompletedProcess[str]:
+    try:
+        return subprocess.run(["systemctl", *words], capture_output=True, text=True, timeout=limit_s, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise EffectError(f"systemctl {' '.join(words)}", str(error)) from None

@@ -1,0 +1,808 @@
+"""The catalogue of log lines: the severity, meaning, remedy and fields of each code.
+
+The severity of a line, docs/log.md and the manual page corolistener-log(7) are all derived from this catalogue
+(logs/pages).
+"""
+
+import logging
+from logging import DEBUG
+from typing import NamedTuple
+
+INFO, WARNING, ERROR, CRITICAL = logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL
+
+
+class Entry(NamedTuple):
+    """The description of one log code. `severity` is a `logging` level. Every entry above INFO has a `remedy`."""
+
+    severity: int
+    meaning: str
+    remedy: str = ""
+    fields: tuple[str, ...] = ()
+    """The names of all fields that a line with this code can have."""
+
+
+HISTORY: dict[str, Entry] = {
+    "action": Entry(
+        DEBUG,
+        "The daemon has decided on this action, for the reason shown.",
+        fields=("action", "vm", "node", "to", "former", "lock", "generation", "version", "reason"),
+    ),
+    "cluster-state": Entry(
+        DEBUG, "The quorum, the master or corosync.conf has changed. `why --at` uses this entry.", fields=("epoch", "answer")
+    ),
+    "events-unprotected": Entry(
+        WARNING,
+        "Events that are not in the store yet are lost if the daemon is killed.",
+        "Free up space in the run directory, and restart the daemon.",
+        fields=("why",),
+    ),
+    "incident-loss": Entry(
+        DEBUG,
+        "The listed nodes were lost, or this node's lease expired. This starts or extends an incident.",
+        fields=("incident", "first", "leased", "lost", "former", "silent_ms"),
+    ),
+    "incident-over": Entry(
+        DEBUG,
+        "The incident is over: there is a master, and the affected VMs are running again.",
+        fields=("incident", "epoch", "master", "ms"),
+    ),
+    "incident-vm": Entry(
+        DEBUG, "A VM went down with its node, or is no longer affected by the incident.", fields=("vm", "node", "state")
+    ),
+    "last-words": Entry(
+        WARNING,
+        "This node was reset, fenced or switched off. The entry shows the problem that the node had at that time.",
+        "`corolistener incident last` shows what all nodes saw.",
+        fields=("at", "warnings", "incident", "why"),
+    ),
+    "last-words-not-written": Entry(
+        WARNING,
+        "The reason for a possible reset of this node cannot be saved.",
+        "Free up space on the disk of the state directory.",
+        fields=("why",),
+    ),
+    "node-state": Entry(DEBUG, "The state of a node has changed. `why --at` uses this entry.", fields=("node", "answer")),
+    "vm-chosen": Entry(
+        DEBUG,
+        "The master has chosen a node for a VM, using the rule shown. `why vm` uses this entry.",
+        fields=("vm", "node", "cause", "rule", "joined", "memory_mib", "left_mib", "excluded"),
+    ),
+    "vm-state": Entry(DEBUG, "The state of a VM has changed. `why --at` uses this entry.", fields=("vm", "answer")),
+}
+"""The entries of the event history. Those with the severity DEBUG go only to the event store."""
+
+CATALOGUE: dict[str, Entry] = {
+    **HISTORY,
+    "absent": Entry(
+        WARNING,
+        "The daemon on a node in the ring has not responded, so the view is formed without that node.",
+        "Run `systemctl status corolistener` on that node.",
+        fields=("node",),
+    ),
+    "address-appeared": Entry(
+        WARNING,
+        "Another program added the cloud IP to this node. The daemon removes it.",
+        "Remove the cloud IP from the network configuration.",
+        fields=("device", "prefix"),
+    ),
+    "address-conflict": Entry(
+        WARNING,
+        "Another machine answers for the cloud IP.",
+        "Give the machine with that MAC address another IP address.",
+        fields=("mac",),
+    ),
+    "address-dropped": Entry(INFO, "The cloud IP was removed from the network device.", fields=("removed_from", "absent")),
+    "address-held": Entry(
+        INFO,
+        "The cloud IP was added to the network device and announced.",
+        fields=("kept", "prefix", "unannounced", "removed_from"),
+    ),
+    "address-lost": Entry(
+        WARNING,
+        "Another program has removed the cloud IP. The daemon restores it.",
+        "Find the program that removes it, such as a script or a network manager.",
+    ),
+    "admitted": Entry(INFO, "The master has admitted a node that was disallowed.", fields=("node",)),
+    "adopted": Entry(
+        INFO,
+        "The daemon has taken over everything that the previous daemon process on this node held.",
+        fields=("address", "locks", "service"),
+    ),
+    "bad-message": Entry(
+        WARNING,
+        "A message from another node cannot be decoded.",
+        "Upgrade the node with the older version. If the versions are equal, another program is using the CPG group.",
+        fields=("node", "count", "why"),
+    ),
+    "broken": Entry(
+        CRITICAL,
+        "This node has stopped making decisions. The journal was saved.",
+        "Report the bug and attach the journal, then restart the daemon.",
+        fields=("name", "evidence", "journal"),
+    ),
+    "bug": Entry(
+        ERROR,
+        "An internal error occurred.",
+        "Report the bug and include the traceback from the log entry.",
+        fields=("action", "trace", "why"),
+    ),
+    "closing": Entry(
+        WARNING,
+        "A cleanup step failed or timed out during shutdown.",
+        "No action is needed. Report a bug if this happens repeatedly.",
+        fields=("why",),
+    ),
+    "config-behind": Entry(
+        WARNING,
+        "Another node has a newer corosync.conf than this one.",
+        "Run `corolistener config pull`.",
+        fields=("version", "newest", "node", "why"),
+    ),
+    "config-committed": Entry(INFO, "A version of corosync.conf has taken effect.", fields=("version", "sha")),
+    "config-differs": Entry(
+        WARNING,
+        "The corosync.conf on this node differs from the version that the cluster uses.",
+        "`corolistener config diff` shows the differences. To apply a manual edit, run `corolistener config push`.",
+        fields=("version", "agreed", "why"),
+    ),
+    "config-edit-replaced": Entry(
+        WARNING,
+        "A configuration change has overwritten a manual edit of corosync.conf.",
+        "The field `kept` gives the path of a copy of the edited file.",
+        fields=("kept",),
+    ),
+    "config-not-stored": Entry(
+        WARNING,
+        "A version of corosync.conf cannot be stored on this node.",
+        "Check the disk and the file permissions on this node.",
+        fields=("node", "version", "why"),
+    ),
+    "config-offered": Entry(
+        INFO, "A new version of corosync.conf is offered to the members.", fields=("version", "sha", "cause")
+    ),
+    "config-outvoted": Entry(
+        WARNING,
+        "corosync reloaded a corosync.conf that only this node had. The file was replaced by the file of the listed nodes.",
+        "The field `kept` gives the path of a copy of the old file. To change all nodes, run `corolistener config push`.",
+        fields=("nodes", "kept", "corosync"),
+    ),
+    "config-pull-unavailable": Entry(
+        WARNING,
+        "Other nodes cannot fetch corosync.conf from this node.",
+        "Free the port, or choose another one in `[cluster] pull_port`, on all nodes.",
+        fields=("why",),
+    ),
+    "config-rollback": Entry(
+        WARNING,
+        "The last change to corosync.conf may have caused the loss of a node or of quorum, so it is rolled back.",
+        "`corolistener config log` shows the change that was rolled back. An added node is kept even if quorum is lost.",
+        fields=("version", "to", "lost", "reason"),
+    ),
+    "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node.", fields=("version", "sha")),
+    "config-withdrawn": Entry(
+        WARNING,
+        "A proposed version of corosync.conf was withdrawn.",
+        "The log entry shows which node could not accept it. Fix that node and try again.",
+        fields=("version", "why"),
+    ),
+    "control-bad-frame": Entry(
+        WARNING,
+        "The control socket received an invalid request.",
+        "Find the program with the pid or uid in the log entry.",
+        fields=("pid", "uid", "times", "why"),
+    ),
+    "control-error": Entry(
+        ERROR,
+        "A request caused an internal error.",
+        "Report the bug and include the log entry.",
+        fields=("verb", "pid", "uid", "times", "why"),
+    ),
+    "control-full": Entry(
+        WARNING,
+        "Too many clients are using the daemon at the same time, so a client was rejected.",
+        "Find the program with the pid or uid in the log entry.",
+        fields=("uid", "connections", "times", "why"),
+    ),
+    "control-slow": Entry(
+        WARNING,
+        "A client was disconnected because it did not read its responses, events or messages.",
+        "Find the program with the pid or uid in the log entry.",
+        fields=("name", "unread_bytes", "queued", "pid", "uid", "times"),
+    ),
+    "corosync-connected": Entry(INFO, "The daemon is connected to corosync.", fields=("group",)),
+    "corosync-disconnected": Entry(
+        WARNING, "corosync has closed the connection.", "Run `systemctl status corosync`.", fields=("why",)
+    ),
+    "corosync-foreign": Entry(
+        WARNING,
+        "The running corosync does not match the cluster in corosync.conf. Nothing may run here until corosync restarts.",
+        "Run the command shown in the log entry, usually `systemctl restart corosync`.",
+        fields=("why",),
+    ),
+    "corosync-lost": Entry(
+        WARNING,
+        "The connection to corosync is lost.",
+        "Run `systemctl status corosync`. VMs on this node stay suspended until corosync runs again.",
+    ),
+    "corosync-started": Entry(INFO, "The daemon is starting corosync again, after stopping it earlier."),
+    "corosync-stopped": Entry(
+        ERROR,
+        "This node cannot reach some of the listed members. It stops its corosync, so that the ring stays stable.",
+        "Repair the network between the nodes listed in `link-missing`. corosync then starts automatically.",
+        fields=("members",),
+    ),
+    "corosync-unreachable": Entry(WARNING, "corosync cannot be reached.", "Run `systemctl status corosync`.", fields=("why",)),
+    "daemon-gone": Entry(
+        WARNING,
+        "The daemon on a node has left the group, but the node is still in the ring.",
+        "If the daemon does not return within seconds, run `systemctl status corolistener` on that node.",
+        fields=("node", "reason", "wait_ms"),
+    ),
+    "database-discarded": Entry(
+        WARNING,
+        "This node's PostgreSQL server had transactions that the new primary never received. They are lost.",
+        "Repeat the last changes in the manager. With synchronous replication, no confirmed change was lost.",
+        fields=("transactions", "bytes"),
+    ),
+    "database-does-not-follow": Entry(
+        WARNING,
+        "The PostgreSQL server on this node is not yet a standby of the master's server. The daemon will retry.",
+        "This is normal while a new master waits for proof that the old master is down. Otherwise, fix the reported problem.",
+        fields=("node", "why"),
+    ),
+    "database-follows": Entry(
+        INFO, "The PostgreSQL server of this node is a standby of the master's server.", fields=("node",)
+    ),
+    "database-taken": Entry(INFO, "This node has taken over the database.", fields=("moved",)),
+    "disallowed": Entry(
+        WARNING,
+        "A node has rejoined with outdated state. It may not act until the master readmits it.",
+        "No action is needed if `admitted` follows. Otherwise, `corolistener status` shows what is outdated on that node.",
+        fields=("node", "epoch"),
+    ),
+    "effect-failed": Entry(
+        ERROR,
+        "An action has failed for the reason shown, and will be retried.",
+        "Fix the reported problem. The daemon retries automatically.",
+        fields=("action", "again_ms", "result", "why"),
+    ),
+    "eligible": Entry(INFO, "A node can become master again.", fields=("node",)),
+    "emptying": Entry(INFO, "This node is shutting down. Its VMs are moved or stopped first.", fields=("how",)),
+    "ended": Entry(
+        CRITICAL,
+        "The daemon is exiting for the reason shown.",
+        "Fix the reported problem. `corolistener check` lists all problems.",
+        fields=("why",),
+    ),
+    "event-published": Entry(
+        DEBUG, "An event was sent to local programs. Logged only after `corolistener debug daemon debug`.", fields=("event",)
+    ),
+    "events-lost": Entry(
+        WARNING,
+        "Some events are missing from the event store, but are in the log file.",
+        "See the earlier `events-not-stored` entry.",
+        fields=("events", "why"),
+    ),
+    "events-not-stored": Entry(
+        WARNING,
+        "Events cannot be written to the event store now. They are queued, and nothing else is affected.",
+        "Fix the reported problem: free disk space, remove a damaged file, or check the database server ([store] url).",
+        fields=("why",),
+    ),
+    "events-stored-again": Entry(INFO, "The event store is writable again, and all queued events were stored."),
+    "farewell": Entry(INFO, "This node is leaving the cluster, and first releases everything that it holds.", fields=("node",)),
+    "fence-agent-failed": Entry(
+        WARNING,
+        "A fence agent has failed. The daemon tries the next agent, and starts over if all agents have failed.",
+        "Test the agent with `corolistener fence --test NODE`.",
+        fields=("node", "why"),
+    ),
+    "fence-refused": Entry(
+        WARNING,
+        "The result of a fence agent was not accepted, for the reason shown.",
+        "Test the agent with `corolistener fence --test NODE`.",
+        fields=("node", "why"),
+    ),
+    "fenced": Entry(INFO, "A node has been switched off.", fields=("node",)),
+    "fencing": Entry(INFO, "A fence agent is asked to switch a node off.", fields=("node", "tries")),
+    "held-not-written": Entry(
+        WARNING,
+        "The daemon cannot write the file in the run directory that lists this node's cloud IP, locks and service.",
+        "Free up space in the run directory.",
+        fields=("why",),
+    ),
+    "hook-ran": Entry(
+        INFO,
+        "A hook has exited with the status shown. A negative number is the signal that terminated it.",
+        fields=("hook", "verb", "status", "ms", "output"),
+    ),
+    "hook-silent": Entry(
+        WARNING,
+        "A VM was started, but libvirt did not call the hook that blocks manual starts.",
+        "Run `corolistener hooks install`, then restart libvirtd.",
+        fields=("vm",),
+    ),
+    "hypervisor-away": Entry(
+        WARNING,
+        "libvirt is unreachable or not responding. The state of the VMs on this node is unknown until it responds.",
+        "Run `systemctl status libvirtd virtqemud`.",
+        fields=("uri", "why"),
+    ),
+    "hypervisor-connected": Entry(INFO, "The daemon is connected to libvirt.", fields=("uri", "kind", "vms")),
+    "ineligible": Entry(INFO, "A node cannot become master, for the reasons shown.", fields=("node", "why")),
+    "invariant-broken": Entry(
+        ERROR,
+        "An internal consistency check has failed. This node has stopped making decisions.",
+        "Report the bug and attach the journal named in the next log entry, then restart the daemon.",
+        fields=("evidence", "name"),
+    ),
+    "lease-ended": Entry(
+        WARNING,
+        "This node's lease has expired because no quorum renewed it in time. The node releases everything that it holds.",
+        "The previous log entry shows the cause: loss of quorum, a corosync problem, or a stalled ring.",
+        fields=("reason",),
+    ),
+    "lease-gained": Entry(INFO, "A quorum has granted this node a lease, so the node may act.", fields=("lease_ms",)),
+    "lease-too-short": Entry(
+        ERROR,
+        "lease_ms is too short for the corosync timers. The minimum allowed value is used instead.",
+        "Remove `lease_ms` from the settings, or set it to at least the value in the log entry.",
+        fields=("why",),
+    ),
+    "ledger-damaged": Entry(
+        ERROR,
+        "The ledger file is damaged or belongs to another cluster, so it was renamed.",
+        "No action is needed if the other nodes have the ledger: this node copies it from them.",
+        fields=("path", "why"),
+    ),
+    "ledger-forced-open": Entry(
+        WARNING,
+        "An operator has forced the ledger open, using only the data of the current members.",
+        "Compare `corolistener vm list` with the VMs that are actually running.",
+        fields=("by",),
+    ),
+    "ledger-not-stored": Entry(
+        ERROR,
+        "The ledger cannot be written to the disk of this node.",
+        "Free up space on the disk of the state directory.",
+        fields=("tries", "why"),
+    ),
+    "ledger-open": Entry(INFO, "The ledger of the cluster is ready for use, at the version shown.", fields=("version", "vms")),
+    "ledger-waits": Entry(
+        ERROR,
+        "The ledger cannot be opened, because the members with a valid replica do not form a majority.",
+        "Start the nodes listed in the log entry. If they are permanently lost, run `corolistener recover --ledger`.",
+        fields=("why",),
+    ),
+    "ledger-went-back": Entry(
+        ERROR,
+        "A node's ledger was restored, copied or rolled back, so it is not used to find the last committed change.",
+        "No action is needed if other nodes have the ledger. Do not restore the state directory of a node from a backup.",
+        fields=("node", "why"),
+    ),
+    "left": Entry(
+        WARNING,
+        "A node has left the group.",
+        "Unless the node was switched off on purpose, check its power, its network links and corosync.",
+        fields=("node", "master"),
+    ),
+    "link-missing": Entry(
+        ERROR,
+        "Two nodes cannot reach each other, but a third reaches both. corosync cannot form a stable ring of all three.",
+        "Repair the network between the two: cable, switch port, VLAN or firewall.",
+        fields=("node", "other", "by"),
+    ),
+    "lock-released": Entry(INFO, "A VMmanager lock file was removed.", fields=("lock", "removed", "aside", "absent")),
+    "lock-taken": Entry(INFO, "A VMmanager lock file was acquired.", fields=("lock", "kept", "aside", "empty")),
+    "locks-cleared": Entry(
+        WARNING,
+        "Lock files from an earlier boot or from another owner were cleared.",
+        "If VMmanager created them, configure it not to touch `.lock.vmmgr.*`.",
+        fields=("removed", "aside", "failed"),
+    ),
+    "log": Entry(
+        ERROR,
+        "The log file cannot be opened.",
+        "Check the path and its permissions. Meanwhile, all entries are in the systemd journal.",
+        fields=("path", "why"),
+    ),
+    "managed-not-written": Entry(
+        ERROR,
+        "The list of managed VMs for the libvirt hook cannot be written.",
+        "Free up space in the run directory. Until then libvirt's hook does not block VMs by name.",
+        fields=("why",),
+    ),
+    "master": Entry(INFO, "The node shown is the master.", fields=("node",)),
+    "no-master": Entry(
+        WARNING, "No member can be master.", "`corolistener status` shows why each member cannot be master.", fields=("ring",)
+    ),
+    "no-real-time-priority": Entry(
+        WARNING,
+        "The daemon has no real-time priority, so a busy machine delays it.",
+        "Start the daemon with the supplied systemd unit.",
+        fields=("why",),
+    ),
+    "node-awaited": Entry(
+        INFO, "No member has seen this node since the cluster started, so fencing it is delayed.", fields=("node", "wait_ms")
+    ),
+    "node-dismissed": Entry(
+        INFO, "A node that was removed from corosync.conf no longer counts toward the total votes.", fields=("node",)
+    ),
+    "node-killed": Entry(
+        WARNING,
+        "corosync was terminated on a member that cannot clean up its VMs.",
+        "Check libvirt on that node: it failed to destroy outdated VM instances.",
+        fields=("node", "vms", "why"),
+    ),
+    "node-maintenance": Entry(INFO, "A node is in maintenance and gets no new VMs.", fields=("node", "drained", "by")),
+    "node-readmitted": Entry(INFO, "A node accepts VMs again.", fields=("node", "by")),
+    "node-removed": Entry(
+        INFO, "An operator has terminated corosync on another node with `corolistener kill`.", fields=("node", "why")
+    ),
+    "notify-dropped": Entry(
+        WARNING,
+        "The programs in notify.d are too slow: they have missed events.",
+        "Change the programs to run long tasks in the background.",
+        fields=("events",),
+    ),
+    "notify-failed": Entry(
+        WARNING,
+        "A program in notify.d has failed, took too long, or was not run.",
+        "Correct the program, or remove it.",
+        fields=("program", "event", "why"),
+    ),
+    "notify-ran": Entry(INFO, "A program in notify.d has handled an event.", fields=("program", "event", "exit")),
+    "panic": Entry(
+        ERROR,
+        "The cluster is in panic mode and makes no decisions about VMs.",
+        "Compare the running VMs with `corolistener vm list`, then run `corolistener recover`.",
+        fields=("reason", "at"),
+    ),
+    "phase": Entry(INFO, "The master has entered the phase shown.", fields=("phase",)),
+    "planted": Entry(
+        ERROR,
+        "The daemon found a file that it did not create at a path that it writes to. The file is not used.",
+        "Remove the file, and find out who has write access to the directory.",
+        fields=("path", "why"),
+    ),
+    "ports-bad-packet": Entry(
+        WARNING,
+        "A packet in the CPG group for client ports cannot be decoded.",
+        "`corosync-cpgtool` shows the process that sent it.",
+        fields=("node", "pid"),
+    ),
+    "power-on-failed": Entry(
+        WARNING,
+        "A node that was fenced could not be switched on again.",
+        "Switch the node on yourself.",
+        fields=("node", "why"),
+    ),
+    "powered-on": Entry(INFO, "A node that was fenced was switched on again.", fields=("node", "agent")),
+    "proof-missing": Entry(
+        WARNING,
+        "There is no proof yet that a lost node has stopped its VMs, so they are not started on other nodes.",
+        "If the node is off, run `corolistener fence --confirm NODE`. Otherwise, switch it off or bring it back online.",
+        fields=("node", "vms", "minutes"),
+    ),
+    "proof-refuted": Entry(
+        WARNING,
+        "A fence agent or an operator reported a node as off, but the node is back and has not rebooted.",
+        "Its VMs may have run on two nodes: check their disks. After proof=agent, check which machine the agent controls.",
+        fields=("node", "proof", "by"),
+    ),
+    "proven": Entry(INFO, "The cluster has proof that nothing is running on a lost node.", fields=("node", "proof", "by")),
+    "quorum-gained": Entry(INFO, "The nodes in the ring have quorum.", fields=("ring",)),
+    "quorum-lost": Entry(
+        WARNING,
+        "The nodes in the ring have lost quorum. No cluster workload may run on this node.",
+        "Check the links and the other nodes with `corosync-quorumtool`. VMs resume when quorum is restored.",
+        fields=("ring",),
+    ),
+    "quorum-not-enough": Entry(
+        WARNING,
+        "corosync reports quorum, but these nodes do not have a majority of all votes. Nothing may run on this node.",
+        "`corolistener check` shows which corosync.conf option causes this. Remove the option, or bring more nodes online.",
+        fields=("ring", "needed", "votes"),
+    ),
+    "recovered": Entry(INFO, "An operator has ended the panic."),
+    "replication-off-master": Entry(
+        WARNING,
+        "The master has no replica of the database.",
+        "Bring back a node with a replica, or set up replication on the master.",
+        fields=("node",),
+    ),
+    "request": Entry(INFO, "An operator has made the request shown.", fields=("verb", "uid", "pid")),
+    "ring": Entry(INFO, "corosync has formed a ring of these nodes.", fields=("ring", "nodes")),
+    "ring-moves": Entry(INFO, "The ring is delivering messages again.", fields=("ring",)),
+    "ring-stalled": Entry(
+        WARNING,
+        "The ring is not delivering this node's own messages. The cause is corosync, or a link that drops large packets.",
+        "Look for a switch or VPN that drops large packets, and for a node on which corosync gets no CPU time.",
+        fields=("ring", "since_ms"),
+    ),
+    "role": Entry(INFO, "The role of this node has changed.", fields=("role", "reason", "ring")),
+    "second-process": Entry(
+        WARNING,
+        "A second process on a node has joined the daemons' CPG group. It is not treated as that node's daemon.",
+        "Stop the second program that has joined the group `corolistener` on that node.",
+        fields=("node", "pid", "daemon"),
+    ),
+    "service-killed": Entry(
+        WARNING,
+        "The service did not stop within the timeout, so all its processes are killed.",
+        "Give the service more time in `[service] timeout_s`, or find out why it did not stop.",
+        fields=("reason",),
+    ),
+    "service-started": Entry(INFO, "The service has started."),
+    "service-status-unknown": Entry(
+        ERROR,
+        "The hook cannot determine whether the service is running, or is too slow for a restart of the daemon.",
+        "Run the hook manually: `vmmgr_hooks/service status`.",
+        fields=("why",),
+    ),
+    "service-stopped": Entry(INFO, "The service has stopped."),
+    "service-waits": Entry(
+        INFO, "The service is not started yet, because the former master may still be running it.", fields=("former", "ms")
+    ),
+    "service-waits-for-proof": Entry(
+        WARNING,
+        "The service is not started until there is proof that it has stopped on the former master, whose daemon is down.",
+        "Start the daemon on that node, or make sure that the node is off and run `corolistener fence --confirm NODE`.",
+        fields=("former", "minutes"),
+    ),
+    "settings": Entry(INFO, "The current settings, or a warning about them.", fields=("lease_ms", "cloud")),
+    "settings-differ": Entry(
+        WARNING,
+        "Another member has different values for settings that must match on all members.",
+        "Make them equal on all nodes (`config pull --from NODE --settings`), and reload the daemons.",
+        fields=("node", "why"),
+    ),
+    "settings-kept": Entry(
+        ERROR,
+        "The new settings are invalid, so the old settings stay in effect.",
+        "Run `corolistener check`, then reload again.",
+        fields=("why",),
+    ),
+    "settings-need-restart": Entry(
+        WARNING,
+        "Changes in these sections of the settings take effect when the daemon restarts.",
+        "Run `systemctl restart corolistener` when convenient. The restart affects nothing else.",
+        fields=("tables",),
+    ),
+    "settings-not-kept": Entry(
+        WARNING,
+        "The backup copy of the last valid settings cannot be written to the state directory.",
+        "Free up space on the disk of the state directory.",
+        fields=("why",),
+    ),
+    "settings-unusable": Entry(
+        ERROR,
+        "The settings cannot be used, for the reason shown. The daemon uses the last valid settings.",
+        "Run `corolistener check`, then reload or restart the daemon.",
+        fields=("using", "why"),
+    ),
+    "settings-warning": Entry(
+        WARNING,
+        "The settings contain a key that has no effect, or will be an error in a later version.",
+        "Remove or correct the key.",
+        fields=("why",),
+    ),
+    "shutdown-agreed": Entry(
+        INFO, "The vote on the shutdown of this node has passed, or was overruled.", fields=("overruled",)
+    ),
+    "shutdown-asked": Entry(
+        INFO, "A shutdown of this node was requested, and local programs vote on it.", fields=("forced", "removed")
+    ),
+    "shutdown-cancelled": Entry(
+        WARNING,
+        "The shutdown of this node was cancelled.",
+        "Stop the program named in the log entry, or run `corolistener leave --force`.",
+        fields=("why",),
+    ),
+    "start-waits": Entry(
+        WARNING,
+        "The daemon is waiting to start, for the reason shown. It has released everything that the previous process held.",
+        "If the problem persists, run `corolistener check`.",
+        fields=("why",),
+    ),
+    "started": Entry(INFO, "The daemon has started.", fields=("node", "pid", "config_version")),
+    "state-directory-mended": Entry(
+        WARNING,
+        "The state directory was readable by other users. Its permissions were corrected.",
+        "Find out who changed the permissions.",
+        fields=("path", "why"),
+    ),
+    "step": Entry(
+        DEBUG,
+        "The core has handled the event shown, with these actions. Logged only after `corolistener debug core debug`.",
+        fields=("at_ms", "event", "actions"),
+    ),
+    "stopped": Entry(INFO, "The daemon has stopped.", fields=("kept",)),
+    "unable": Entry(
+        WARNING,
+        "A node cannot perform the duties of a master, for the reason shown.",
+        "Fix the reported problem on that node. Until then, another node takes over.",
+        fields=("node", "why"),
+    ),
+    "vacated": Entry(
+        INFO, "The daemon on a node has stopped permanently, and everything that it held was released.", fields=("node",)
+    ),
+    "view": Entry(INFO, "The members have agreed on a view: a list of members, ordered by rank.", fields=("ring", "members")),
+    "vm-asked-to-shut-down": Entry(
+        INFO, "A VM was asked to shut down, as if its power button was pressed.", fields=("vm", "generation")
+    ),
+    "vm-autostart-off": Entry(
+        INFO, "Autostart was disabled for a VM, because the cluster, not libvirt, decides where the VM starts.", fields=("vm",)
+    ),
+    "vm-bound": Entry(
+        WARNING,
+        "A VM can be migrated, but no other node can start it: its firmware variables or its TPM state are only on this node.",
+        "Keep these files on `[vms] shared_storage`. `<nvram>` in the VM definition sets the path of the firmware variables.",
+        fields=("vm", "why"),
+    ),
+    "vm-console-moved": Entry(
+        WARNING,
+        "The fixed port of a VM's console is in use on this node. The VM has started with another port.",
+        "`virsh domdisplay NAME` shows the port. The definition is unchanged.",
+        fields=("vm", "why"),
+    ),
+    "vm-crashed": Entry(
+        WARNING,
+        "A VM has stopped unexpectedly.",
+        "Check the VM's log in /var/log/libvirt. The VM is restarted up to three times within ten minutes.",
+        fields=("vm", "crashes"),
+    ),
+    "vm-definition-not-kept": Entry(
+        WARNING,
+        "The definition of a VM cannot be sent to the other nodes, so no other node can start the VM.",
+        "Shorten the definition, or free space on the disk named in the log entry.",
+        fields=("vm", "why"),
+    ),
+    "vm-definition-replaced": Entry(
+        WARNING,
+        "A VM last ran on another node, and this node had a different definition of it. The cluster's definition replaces it.",
+        "Edit a VM only on its own node. The replaced text is in definitions/vm-NAME in the state directory.",
+        fields=("vm", "why"),
+    ),
+    "vm-definition-restored": Entry(
+        WARNING,
+        "libvirt has lost the definition of a VM that runs here. The daemon restores the definition.",
+        "Find out what removed files from /etc/libvirt/qemu.",
+        fields=("vm",),
+    ),
+    "vm-definition-stays": Entry(
+        WARNING,
+        "A VM belongs on another node now, and libvirt refuses to remove its definition here, for the reason shown.",
+        "Delete the item named in the log entry from this node if it is not needed, then run `virsh undefine NAME`.",
+        fields=("vm", "why"),
+    ),
+    "vm-failed": Entry(
+        ERROR,
+        "An operation on a VM has failed, for the reason shown. It will be retried.",
+        "`corolistener vm show NAME` shows the hypervisor's error message.",
+        fields=("vm", "operation", "why"),
+    ),
+    "vm-forgotten": Entry(
+        INFO, "The cluster no longer manages a VM. The log entry shows where it runs.", fields=("vm", "node", "why")
+    ),
+    "vm-frozen": Entry(
+        WARNING,
+        "It is not clear which instance of a VM is the valid one. The cluster changes no instance until an operator decides.",
+        "Destroy the wrong instance with `virsh destroy` on its node.",
+        fields=("vm", "node", "why"),
+    ),
+    "vm-given-up": Entry(
+        WARNING,
+        "This node cannot keep a VM running. Another node tries next.",
+        "Fix the reported problem, then run `corolistener vm start NAME`.",
+        fields=("vm", "why"),
+    ),
+    "vm-medium-missing": Entry(
+        WARNING,
+        "A CD or floppy image is not on this node, so the VM has started here with an empty drive.",
+        "Copy the file to this node, or keep it on shared storage; then insert it with `virsh change-media`.",
+        fields=("vm", "medium"),
+    ),
+    "vm-memory-discarded": Entry(
+        WARNING,
+        "The saved memory of a VM was older than its disks. The memory was discarded, and the VM was booted instead.",
+        "No action is needed. Memory saved with `virsh managedsave` can be restored only on the same node.",
+        fields=("vm", "why"),
+    ),
+    "vm-metadata-wrong": Entry(
+        WARNING,
+        "The corolistener metadata of a VM has an unknown element or value, which is ignored.",
+        "`corolistener vm set NAME` writes correct metadata.",
+        fields=("vm", "why"),
+    ),
+    "vm-moved": Entry(INFO, "A VM has moved to another node.", fields=("vm", "node", "generation")),
+    "vm-moves": Entry(INFO, "A VM has started moving to another node.", fields=("vm", "node", "to", "live")),
+    "vm-not-moved": Entry(
+        WARNING,
+        "A VM has not moved, for the reason shown. It stays on its node.",
+        "`corolistener plan` shows which nodes can take it.",
+        fields=("vm", "node", "to", "why"),
+    ),
+    "vm-not-ours": Entry(INFO, "The cluster does not manage a VM, for the reason shown.", fields=("vm", "why")),
+    "vm-owed": Entry(
+        WARNING,
+        "A VM should run and no node can take it, for the reason shown.",
+        "Free up capacity on a node, or relax the policy of the VM; `corolistener plan` shows what fits.",
+        fields=("vm", "why"),
+    ),
+    "vm-paused": Entry(
+        WARNING,
+        "A user or an error has suspended a VM. The field `times` counts the consecutive suspensions.",
+        "After an I/O error, free up space on the VM's storage. If a user suspended the VM, run `corolistener vm start NAME`.",
+        fields=("vm", "times", "why"),
+    ),
+    "vm-placed": Entry(INFO, "A VM was assigned to another node.", fields=("vm", "node", "was", "generation", "why")),
+    "vm-process-ended": Entry(
+        WARNING,
+        "libvirt lost track of a VM running on this node. The VM's process was terminated, and the VM is restarted.",
+        "Find out what removed files from /run/libvirt/qemu.",
+        fields=("vm", "pid"),
+    ),
+    "vm-resumed": Entry(INFO, "A suspended VM was resumed.", fields=("vm", "generation")),
+    "vm-rogue": Entry(
+        WARNING,
+        "A VM runs here, but the cluster has assigned it to another node.",
+        "Destroy it here, or move the VM with `corolistener vm migrate`.",
+        fields=("vm", "belongs"),
+    ),
+    "vm-started": Entry(INFO, "A VM has started on this node.", fields=("vm", "generation")),
+    "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
+    "vm-suspended": Entry(INFO, "A VM is suspended.", fields=("vm", "generation")),
+    "vms-uri-kept": Entry(
+        ERROR,
+        "No hypervisor is configured, but the ledger has VMs on this node. The last known URI is used.",
+        "Set `[vms] uri` again. To stop managing VMs on this node, drain it first.",
+        fields=("uri", "why"),
+    ),
+    "vms-uri-not-kept": Entry(
+        WARNING,
+        "The hypervisor URI could not be saved in the state directory.",
+        "Free up space on the disk of the state directory.",
+        fields=("why",),
+    ),
+    "vms-wait": Entry(
+        WARNING,
+        "These VMs are down, cannot start on another node (unkept), or are not managed yet (unplaced). Logged every minute.",
+        "`corolistener vm show NAME` shows what a VM is waiting for.",
+        fields=("vms", "names", "why"),
+    ),
+    "votes-recounted": Entry(
+        WARNING,
+        "corosync had a wrong vote count after a reload, so the daemon requested a recount.",
+        "No action is needed. Change corosync.conf only with `corolistener config`, so that all files match during a reload.",
+        fields=("expected", "needed"),
+    ),
+    "watchdog": Entry(
+        INFO,
+        "The state of the watchdog has changed. It is stopped while the node is idle: not master, and without VMs.",
+        fields=("mode", "identity", "timeout_ms", "asked_ms", "adopted", "kept", "stoppable", "unused", "idle"),
+    ),
+    "watchdog-missing": Entry(
+        ERROR,
+        "A watchdog is required, but none was found.",
+        "Run `modprobe softdog`, or set the device in `[fencing] watchdog_device`.",
+        fields=("why",),
+    ),
+    "watchdog-starves": Entry(
+        ERROR,
+        "VMs may be running here without permission, so the daemon has stopped feeding the watchdog. The node will be reset.",
+        "No action is possible. This node will reboot.",
+        fields=("timeout_ms",),
+    ),
+    "watchdog-weak": Entry(
+        WARNING,
+        "The watchdog is not accepted as proof: a virtual or software watchdog can freeze together with the node.",
+        "Give the node a hardware watchdog, or read about `weak_watchdogs` in corolistener.toml(5).",
+        fields=("why",),
+    ),
+}
+
+
+def severity_of(code: str) -> int:
+    """Return the severity of a code. A code that is not in the catalogue is a bug, and is logged as an error."""
+    return CATALOGUE[code].severity if code in CATALOGUE else ERROR

@@ -1,0 +1,1 @@
+"""corolistener.toml: its schema, its reader, and the last valid copy."""

@@ -1,0 +1,103 @@
+"""Saves the last valid settings, so that the daemon can start even if the settings file becomes unusable (safety.md, rule 4).
+
+The copy is stored in the state directory, together with the path of the settings file. Only root may read the copy, because it
+contains passwords of fence agents. The state and run directories are taken from the broken settings file if they can still be
+extracted; otherwise the defaults are used.
+"""
+
+import os
+import re
+import tempfile
+from pathlib import Path
+
+import msgspec
+
+from corolistener.errors import ConfigError
+from corolistener.host import text_files, trust
+from corolistener.settings import schema as settings_module
+from corolistener.settings.schema import PATH, Paths, Settings
+
+NAME = "last-good-settings.json"
+SAID = re.compile(r"^[ \t]*+(state|run)\s*+=\s*+[\"'](/[^\"'\n]+)[\"']?", re.MULTILINE)
+MOST = 1 << 20
+
+
+def keep(settings: Settings, path: str | None) -> None:
+    """Save `settings`, which were read from the file `path`, as the last valid settings. Raises OSError."""
+    directory = Path(settings.paths.state)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    content = msgspec.json.encode({"from": path or PATH, "settings": settings}, enc_hook=str)  # for agent_facts.Unset
+    file = Path(directory, NAME)
+    if file.is_file() and file.read_bytes() == content:
+        return
+    descriptor, new = tempfile.mkstemp(dir=directory, prefix=NAME)  # mode 0600
+    try:
+        with os.fdopen(descriptor, "wb") as writing:
+            writing.write(content)
+            writing.flush()
+            os.fsync(writing.fileno())
+        os.replace(new, file)
+    except OSError:
+        Path(new).unlink(missing_ok=True)
+        raise
+
+
+def load(path: str | None) -> tuple[Settings, ConfigError | None]:
+    """Return (settings, None), or (last valid settings, error) if the settings file is unusable.
+
+    Raises ConfigError if the fallback fails too: no settings were saved, or a user other than root can modify a program that
+    the saved settings refer to.
+    """
+    try:
+        return settings_module.load_to_run(path), None
+    except ConfigError as error:
+        kept = _kept(path)
+        if kept is None or any(trust.objections(kept.programs())):
+            raise
+        return kept, error
+
+
+def daemons_directory(path: str | None) -> str | None:
+    """Return the daemon's run directory without loading the settings file `path`. Return None if the directory is unknown.
+
+    Ordinary users may be unable to read the settings file, because it can contain passwords. The directory is taken from the
+    last valid settings, or else extracted from the file. If neither source is available and `path` is the default settings
+    file, the default run directory is assumed.
+    """
+    kept = _kept(path)
+    usual = Paths().run if path in (None, PATH) else None
+    return kept.paths.run if kept is not None else _said(path).get("run", usual)
+
+
+def run_directory(path: str | None) -> str:
+    """Return the run directory that the settings file `path` configures, even if the file is invalid."""
+    try:
+        return load(path)[0].paths.run
+    except ConfigError:
+        return _said(path).get("run", Paths().run)
+
+
+def _kept(path: str | None) -> Settings | None:
+    for directory in dict.fromkeys((_said(path).get("state", Paths().state), Paths().state)):
+        file = Path(directory, NAME)
+        try:
+            found = file.lstat()
+            if found.st_uid != os.geteuid() or found.st_mode & 0o022:
+                continue
+            said = msgspec.json.decode(file.read_bytes(), type=dict[str, msgspec.Raw])
+            if msgspec.json.decode(said["from"], type=str) == (path or PATH):
+                return msgspec.json.decode(said["settings"], type=Settings)
+        except (OSError, KeyError, ValueError, RecursionError):
+            continue
+    return None
+
+
+def _said(path: str | None) -> dict[str, str]:
+    """Extract the state and run directories from a settings file, even if the file is invalid."""
+    try:
+        if not Path(path or PATH).is_file():  # opening a named pipe would hang
+            return {}
+        with open(path or PATH, "rb") as file:
+            return dict(SAID.findall(text_files.decode(file.read(MOST), file.name, "replace")))
+    except OSError:
+        return {}

@@ -1,0 +1,202 @@
+"""Reads the settings file: converts each TOML value to its declared type, and collects all errors with their line numbers.
+
+settings/schema defines the tables, and checks which values fit together.
+"""
+
+import difflib
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import MISSING, fields
+from itertools import takewhile
+from typing import Any, NamedTuple, TypeVar, get_type_hints
+
+from corolistener.errors import ConfigError
+from corolistener.host import text_files, trust
+from corolistener.settings import toml_text
+from corolistener.settings.toml_lines import line_of, lines_of
+from corolistener.settings.types import Kind
+from corolistener.settings.vmmgr import Given
+
+Values = dict[str, Given]
+Item = TypeVar("Item")
+PROBLEMS_MOST = 100
+SHOWN_MOST = 200
+"""The number of characters of a key or value that an error message shows."""
+
+
+class Remark(NamedTuple):
+    """A warning from `corolistener check` about a valid but suspicious setting. `line` is 0 if no specific line is the
+    cause."""
+
+    path: str
+    line: int
+    text: str
+
+    def __str__(self) -> str:
+        where = f"{self.path}:{self.line}: " if self.line else f"{self.path}: "
+        return (where if self.path else "") + self.text
+
+
+class Known(NamedTuple):
+    """The schema of the settings file.
+
+    - `tables`: a dataclass for each TOML table. The dataclass fields define the keys and their kinds.
+    - `elements`: a dataclass for each array of tables inside those tables.
+    - `later`: the keys that are reserved for future versions, by table.
+    """
+
+    tables: Mapping[str, type[Any]]
+    elements: Mapping[str, type[Any]]
+    later: Mapping[str, tuple[str, ...]]
+
+    def names(self, table: str) -> list[str]:
+        """Return every valid key of this table."""
+        arrays = [name.rpartition(".")[2] for name in self.elements if name.rpartition(".")[0] == table]
+        own = list(kinds_of(self.tables[table])) if table in self.tables else []
+        return [*own, *arrays, *self.later.get(table, ())]
+
+
+def kinds_of(table: type[Any]) -> dict[str, Kind]:
+    """Return the declared type of each key in a settings table."""
+    return {key: hint.__metadata__[0] for key, hint in get_type_hints(table, include_extras=True).items()}
+
+
+class Reading:
+    """Reads the file once, and keeps its values, errors and warnings."""
+
+    def __init__(self, path: str, known: Known) -> None:
+        self.path, self.known = path, known
+        self._lines: dict[tuple[str, ...], int] = {}
+        self.exists = False
+        self.present: set[str] = set()
+        self.given: dict[str, Values] = {name: {} for name in known.tables}
+        self.elements: dict[str, list[Values]] = {name: [] for name in known.elements}
+        self.problems: list[ConfigError] = []
+        self.warnings: list[Remark] = []
+
+    def read_toml(self, *, must_exist: bool) -> None:
+        try:
+            text = text_files.decode(trust.read(self.path, toml_text.MOST), self.path)
+            self.exists = True
+            tables = toml_text.parse(text, self.path)
+        except FileNotFoundError:
+            if must_exist:
+                self.refuse(0, "there is no such file")
+        except ConfigError as error:
+            self.problems.append(error)
+        except OSError as error:
+            self.refuse(0, error.strerror or str(error))
+        else:
+            self._lines = lines_of(text)
+            self._take_tables(tables)
+            if len(self.problems) >= PROBLEMS_MOST:
+                self.refuse(max(each.line for each in self.problems), f"reading stopped after {len(self.problems)} errors")
+
+    def _until_too_many(self, items: Iterable[Item]) -> Iterator[Item]:
+        return takewhile(lambda _: len(self.problems) < PROBLEMS_MOST, items)
+
+    def _take_tables(self, tables: dict[str, Any]) -> None:
+        names = [*self.known.tables, *self.known.later]
+        for name, table in self._until_too_many(tables.items()):
+            if name not in names:
+                self.refuse(self.line(name), f"unknown table [{name[:SHOWN_MOST]}]" + _nearest(name, names))
+            elif not isinstance(table, dict):
+                self.refuse(self.line(name), f"{name} is a table: write [{name}]")
+            else:
+                self.present.add(name)
+                self._take_table(name, table)
+
+    def _take_table(self, name: str, table: dict[str, Any]) -> None:
+        kinds = kinds_of(self.known.tables[name]) if name in self.known.tables else {}
+        for key, value in self._until_too_many(table.items()):
+            line = self.line(name, key)
+            if key in kinds:
+                self.take_value(self.given[name], key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
+            elif f"{name}.{key}" in self.known.elements:
+                self._take_elements(f"{name}.{key}", value)
+            elif key in self.known.later.get(name, ()):
+                self.warnings.append(Remark(self.path, line, f"{name}.{key} has no effect in this version"))
+            else:
+                self.refuse(line, f"unknown key {_found(key)} in [{name}]" + _nearest(key, self.known.names(name)))
+
+    def _take_elements(self, name: str, value: object) -> None:
+        if not isinstance(value, list) or not all(isinstance(element, dict) for element in value):
+            self.refuse(self.line(*name.split(".")), f"{name} is an array of tables: write [[{name}]]")
+            return
+        kinds = kinds_of(self.known.elements[name])
+        for position, element in self._until_too_many(enumerate(value)):
+            self.elements[name].append(self._element(name, kinds, position, element))
+
+    def _element(self, name: str, kinds: dict[str, Kind], position: int, element: dict[str, Any]) -> Values:
+        values = Values()
+        place = (*name.split("."), str(position))
+        for key, value in self._until_too_many(element.items()):
+            line = self.line(*place, key)
+            if key in kinds:
+                self.take_value(values, key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
+            else:
+                self.refuse(line, f"unknown key {_found(key)} in [[{name}]]" + _nearest(key, list(kinds)))
+        for each in fields(self.known.elements[name]):
+            if each.default is MISSING and each.name not in element:
+                expected = kinds[each.name].expected
+                self.refuse(self.line(*place), f"{name}.{each.name} is missing: expected {expected}")
+        return values
+
+    def take_value(self, values: Values, key: str, kind: Kind, given: Given, shown: str) -> None:
+        """Add a value to `values` if it is valid for its type, else record an error. `shown` is the key's name in errors."""
+        try:
+            value = kind.accept(given.value)
+        except (ValueError, OverflowError):
+            found = "something else" if kind.secret else _found(given.value) + _unquoted(kind, given.value)
+            why = f"{shown}: expected {kind.expected}, found {found}"
+            self.problems.append(ConfigError(given.path, given.line, why))
+        else:
+            values[key] = Given(value, given.path, given.line)
+
+    def made(self, name: str) -> Any:
+        """Return the table as its dataclass, with defaults for missing keys."""
+        return self.known.tables[name](**_plain(self.given[name]))
+
+    def made_elements(self, name: str) -> tuple[Any, ...]:
+        """Return the array of tables as a tuple of its dataclass, in the order of the file."""
+        return tuple(self.known.elements[name](**_plain(values)) for values in self.elements[name])
+
+    def lines(self) -> dict[str, int]:
+        """Return a map from each key's dotted name to its line number in the file."""
+        return {f"{name}.{key}": given.line for name, values in self.given.items() for key, given in values.items()}
+
+    def line(self, *path: str) -> int:
+        return line_of(self._lines, *path)
+
+    def refuse(self, line: int, why: str) -> None:
+        self.problems.append(ConfigError(self.path, line, why))
+
+    def warn(self, line: int, text: str) -> None:
+        self.warnings.append(Remark(self.path, line, text))
+
+
+def _found(value: object) -> str:
+    try:
+        return repr(value)[:SHOWN_MOST]
+    except ValueError:  # Python refuses to write a very long number in decimal digits
+        return "a number with too many digits"
+
+
+def _unquoted(kind: Kind, value: object) -> str:
+    """Return a hint if the value is a valid number or flag, but in quotes; otherwise ""."""
+    bare = value.lower()[:SHOWN_MOST] if isinstance(value, str) else ""
+    try:
+        meant = json.loads(bare)
+        kind.accept(meant)
+    except (ValueError, OverflowError):
+        return ""
+    return f"; write {bare} without quotes" if isinstance(meant, int | float) else ""
+
+
+def _plain(values: Values) -> dict[str, Any]:
+    return {key: given.value for key, given in values.items()}
+
+
+def _nearest(word: str, known: list[str]) -> str:
+    near = difflib.get_close_matches(word[:SHOWN_MOST], [name for name in known if "." not in name], 1, 0.5)
+    return f"; did you mean {near[0]!r}?" if near else ""

@@ -1,0 +1,484 @@
+"""Loads the settings from corolistener.toml. VMmanager's settings file supplies any missing keys for the cloud IP.
+
+This module declares each key with its type and default. conf/corolistener.toml explains the keys. Unknown keys, values of the
+wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
+"""
+
+import sys
+import sysconfig
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Annotated, Any, Literal, NamedTuple
+
+import corolistener
+from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Timing, VmConfig
+from corolistener.effects.store.record import Place
+from corolistener.errors import ConfigError
+from corolistener.host import trust
+from corolistener.settings import types as kinds
+from corolistener.settings import vmmgr
+from corolistener.settings.reader import Known, Reading, Remark, kinds_of
+from corolistener.settings.types import Kind
+from corolistener.wire.control.frames import RUN_DIRECTORY
+from corolistener.wire.pull import PORT
+
+PATH = "/etc/corolistener/corolistener.toml"
+"""The path of the default settings file. This file is optional."""
+LEASE_SLACK_MS = 500
+"""Safety margin in ms. The minimum lease duration is the time for one membership change, plus two heartbeat intervals, plus
+this margin (docs/safety.md, "The numbers")."""
+LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
+ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
+
+
+def _proofs(value: object) -> tuple[ProofKind, ...]:
+    if not isinstance(value, list) or not value or len(set(map(str, value))) < len(value):
+        raise ValueError
+    kinds = {kind.value: kind for kind in ProofKind}  # reject unknown proof names, which are probably typos
+    if not kinds.keys() >= set(map(str, value)):
+        raise ValueError
+    return tuple(kinds[each] for each in value)
+
+
+PROOFS = Kind("a list of one or more of " + ", ".join(f"'{kind.value}'" for kind in ProofKind) + ", each once", _proofs)
+
+
+def shipped(name: str) -> str:
+    """Return the path of a data file that ships outside the Python package, in a source checkout or in share/corolistener."""
+    beside = Path(corolistener.__file__).resolve().parent.parent
+    installed = [Path(prefix, "share/corolistener") for prefix in (sysconfig.get_path("data"), sys.prefix)]
+    places = [directory / name for directory in (beside, *installed)]
+    return str(next((place for place in places if place.exists()), places[1]))
+
+
+def shipped_hook(name: str) -> str:
+    """Return the path of a program in vmmgr_hooks/."""
+    return shipped(f"vmmgr_hooks/{name}")
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """[cluster]: the path of corosync.conf, and how this file is distributed among the nodes."""
+
+    corosync_conf: Annotated[str, kinds.PATH] = "/etc/corosync/corosync.conf"
+    key_file: Annotated[str, kinds.PATH] = "/etc/corolistener/key"
+    pull_port: Annotated[int, kinds.PORT] = PORT
+    on_takeover: Annotated[OnTakeover, ON_TAKEOVER] = OnTakeover.SWAP
+
+
+@dataclass(frozen=True, slots=True)
+class Cloud:
+    """[cloud]: the raw settings of the cloud IP, which the current master holds. `Settings.address` is the validated IP."""
+
+    ip: Annotated[str | None, kinds.ADDRESS] = None
+    device: Annotated[str, kinds.DEVICE] = "vmbr0"
+    mask: Annotated[str | None, kinds.MASK] = None
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """[service]: the service that runs only on the master. The shipped hook controls the systemd unit `unit`, if it is set."""
+
+    hook: Annotated[str, kinds.PATH] = shipped_hook("service")
+    unit: Annotated[str | None, kinds.UNIT] = None
+    moved: Annotated[str | None, kinds.PATH] = None
+    relocate: Annotated[str | None, kinds.PATH] = None
+    timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
+    killable: Annotated[bool, kinds.FLAG] = True
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """[database]: the service's PostgreSQL server. corolistener controls this server only if `directory` is set.
+
+    If the settings file has this table, nodes with `replication: off` are the last choice as master. An empty table has the
+    same effect.
+    """
+
+    directory: Annotated[str | None, kinds.PATH] = None
+    unit: Annotated[str | None, kinds.UNIT] = None
+    port: Annotated[int, kinds.PORT] = 5432
+    user: Annotated[str | None, kinds.ROLE] = None
+    password_file: Annotated[str | None, kinds.PATH] = None
+    hook: Annotated[str, kinds.PATH] = shipped_hook("database")
+
+    def facts(self) -> dict[str, str]:
+        """Return the settings for the database hook; empty if corolistener does not control the PostgreSQL server."""
+        given = {each.name: getattr(self, each.name) for each in fields(self)} if self.directory is not None else {}
+        return {f"database_{name}": str(value) for name, value in given.items() if value is not None}
+
+
+@dataclass(frozen=True, slots=True)
+class Locks:
+    """[locks]: the directory of the lock files."""
+
+    directory: Annotated[str, kinds.PATH] = "/tmp"
+
+
+@dataclass(frozen=True, slots=True)
+class Paths:
+    """[paths]: the state directory, the run directory and the log file. If `log` is None, `Settings.log` picks a default."""
+
+    state: Annotated[str, kinds.PATH] = "/var/lib/corolistener"
+    run: Annotated[str, kinds.RUN_DIRECTORY] = RUN_DIRECTORY
+    log: Annotated[str | None, kinds.PATH] = None
+
+
+@dataclass(frozen=True, slots=True)
+class Vmmgr:
+    """[vmmgr]: the paths of VMmanager's settings files and of its program mgrctl."""
+
+    conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/vmmgr.conf"
+    mgrctl: Annotated[str, kinds.PATH] = "/usr/local/mgr5/sbin/mgrctl"
+    ihttpd_conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/ihttpd.conf"
+
+
+@dataclass(frozen=True, slots=True)
+class Fencing:
+    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md).
+
+    If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
+    """
+
+    proofs: Annotated[tuple[ProofKind, ...], PROOFS] = VmConfig().proofs
+    heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000)] = 500
+    lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000)] = None
+    grace_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 2000
+    margin_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 1000
+    restart_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 5000
+    hello_ms: Annotated[int, kinds.milliseconds(100, 600_000)] = 2000
+    reconcile_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000)] = 90_000
+    watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000)] = 10_000
+    watchdog: Annotated[Literal["required", "automatic", "off"], kinds.one_of("required", "automatic", "off")] = "automatic"
+    watchdog_device: Annotated[str, kinds.PATH] = "/dev/watchdog"
+    disallowed: Annotated[Literal["kill", "hold"], kinds.one_of("kill", "hold")] = "kill"
+    weak_watchdogs: Annotated[bool, kinds.FLAG] = False
+    start_grace_s: Annotated[float, kinds.seconds(0, 3600)] = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Agent:
+    """One [[fencing.agent]]: a program that can switch off the `nodes` (ids or names), and the options for that program.
+
+    In option values, {node} stands for the node's id and {name} for its name. Option values must never be shown, because they
+    may be passwords. The agents of a node with the same `group` prove that the node is off only together.
+    """
+
+    nodes: Annotated[tuple[int | str, ...], kinds.NODES]
+    program: Annotated[str, kinds.AGENT]
+    options: Annotated[tuple[tuple[str, str], ...], kinds.OPTIONS] = field(default=(), repr=False)
+    timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
+    then: Annotated[Literal["on", "off"], kinds.one_of("on", "off")] = "on"
+    group: Annotated[str | None, kinds.LABEL] = None
+
+
+@dataclass(frozen=True, slots=True)
+class Vms:
+    """[vms]: the hypervisor, and which of its VMs the cluster manages. Without a `uri` there is no hypervisor.
+
+    `shared_storage` lists the storage that every node reaches: path prefixes, `pool:NAME`, and the protocols rbd and iscsi.
+    """
+
+    uri: Annotated[str | None, kinds.URI] = None
+    migrate_uri: Annotated[str, kinds.PEER_URI] = "qemu+tls://{address}/system"
+    manage: Annotated[Literal["shared", "tagged", "all"], kinds.one_of("shared", "tagged", "all")] = "shared"
+    shared_storage: Annotated[tuple[str, ...], kinds.STORAGES] = ()
+    reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
+    max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
+    parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
+    on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
+    migrate_tls: Annotated[bool, kinds.FLAG] = True
+
+
+@dataclass(frozen=True, slots=True)
+class Control:
+    """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes.
+
+    If `group` is None, only root may use the socket.
+    """
+
+    group: Annotated[str | None, kinds.GROUP] = None
+    shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000)] = 5000
+
+
+@dataclass(frozen=True, slots=True)
+class Store:
+    """[store]: the location and the retention of the event history. If `url` is None, the history is in store.db in the state
+    directory. If `url` is OFF, no history is kept."""
+
+    url: Annotated[str | None, kinds.STORE] = None
+    retention_days: Annotated[int, kinds.whole(1, 36_500, "days")] = 90
+    retention_events: Annotated[int, kinds.whole(1000, 1_000_000_000, "events")] = 300_000
+    retention_mib: Annotated[int, kinds.whole(16, 1_000_000, "MiB")] = 1024
+
+
+TABLES: dict[str, type[Any]] = {
+    "cluster": Cluster,
+    "cloud": Cloud,
+    "service": Service,
+    "database": Database,
+    "locks": Locks,
+    "paths": Paths,
+    "vmmgr": Vmmgr,
+    "fencing": Fencing,
+    "vms": Vms,
+    "control": Control,
+    "store": Store,
+}
+ELEMENTS: dict[str, type[Any]] = {"fencing.agent": Agent}
+"""The TOML arrays of tables in the settings file, each with the dataclass of its elements."""
+LATER: dict[str, tuple[str, ...]] = {
+    "metrics": ("listen",),
+}
+"""Settings keys that are reserved for future versions. In this version they have no effect and cause a warning."""
+KNOWN = Known(TABLES, ELEMENTS, LATER)
+VMMGR_NAMES = {"CloudIp": "ip", "CloudIpDev": "device", "CloudMask": "mask"}
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """All settings, with defaults for keys that are not set. `path` is the settings file, "" if there is none."""
+
+    path: str = field(default="", compare=False)
+    cluster: Cluster = Cluster()
+    cloud: Cloud = Cloud()
+    service: Service = Service()
+    locks: Locks = Locks()
+    paths: Paths = Paths()
+    vmmgr: Vmmgr = Vmmgr()
+    fencing: Fencing = Fencing()
+    agents: tuple[Agent, ...] = ()
+    vms: Vms = Vms()
+    control: Control = Control()
+    database: Database = Database()
+    replicated: bool = False
+    """True if the settings file has a [database] table."""
+    store: Store = Store()
+    address: CloudAddress | None = None
+    warnings: tuple[Remark, ...] = field(default=(), compare=False)
+    lines: Mapping[str, int] = field(default_factory=dict, compare=False)
+
+    @property
+    def log(self) -> str:
+        """The log file. Without `paths.log`, it is LOG_SEED if VMmanager's directory exists, and LOG otherwise."""
+        return self.paths.log or (LOG_SEED if Path(LOG_SEED).parent.is_dir() else LOG)
+
+    def hooks(self) -> tuple[str, ...]:
+        """Return the hook programs that a node needs in order to be master."""
+        hooks = (
+            self.service.hook,
+            self.service.moved,
+            self.service.relocate,
+            self.database.hook if self.database.directory else None,
+        )
+        return tuple(hook for hook in hooks if hook is not None)
+
+    def facts(self) -> dict[str, str]:
+        """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""
+        program = Path(sys.executable).with_name("corolistener")
+        return {
+            "program": str(program) if program.exists() else program.name,
+            "settings": self.path and str(Path(self.path).absolute()),
+            "cloud_ip": self.address.ip if self.address is not None else "",
+            "mgrctl": self.vmmgr.mgrctl,
+            "ihttpd_conf": self.vmmgr.ihttpd_conf,
+        }
+
+    def events(self) -> Place | None:
+        """Return the location of the event history; None if the store is switched off."""
+        local = f"{self.paths.state}/store.db"
+        url = self.store.url or f"{kinds.SQLITE}{local}"
+        if url == kinds.OFF:
+            return None
+        return Place(url.removeprefix(kinds.SQLITE)) if url.startswith(kinds.SQLITE) else Place(local, url)
+
+    def programs(self) -> tuple[str, ...]:
+        """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
+        mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
+        return (*self.hooks(), *mgrctl, *(agent.program for agent in self.agents))
+
+    def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
+        """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
+        return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
+
+    def timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:
+        """Derive the core's timeouts from corosync's timers (runtime.config.totem.*, and sync_timeout of a quorum device).
+        Raises ConfigError if `lease_ms` is shorter than these timers allow."""
+        given = self.fencing
+        least = self.least_lease_ms(token_ms, consensus_ms, device_ms)
+        if given.lease_ms is not None and given.lease_ms < least:
+            device = f" + sync_timeout {device_ms}" if device_ms else ""
+            raise ConfigError(
+                self.path,
+                self.lines.get("fencing.lease_ms", 0),
+                f"lease_ms {given.lease_ms} would end during a membership change: it must be at least token {token_ms}"
+                f" + consensus {consensus_ms}{device} + 2 * heartbeat_ms {given.heartbeat_ms} + {LEASE_SLACK_MS}"
+                f" = {least} ms",
+            )
+        return Timing(
+            heartbeat_ms=given.heartbeat_ms,
+            lease_ms=given.lease_ms or least,
+            grace_ms=given.grace_ms,
+            restart_ms=given.restart_ms,
+            hello_ms=given.hello_ms,
+            reconcile_ms=given.reconcile_ms,
+            margin_ms=given.margin_ms,
+            start_grace_ms=int(given.start_grace_s * 1000),
+        )
+
+
+def load(path: str | None = None) -> Settings:
+    """Load the settings from `path`, or from the optional default file if `path` is None. Raises the first ConfigError
+    found."""
+    examined = examine(path)
+    if examined.settings is None:
+        raise examined.problems[0]
+    return examined.settings
+
+
+def load_to_run(path: str | None = None) -> Settings:
+    """Load the settings like load(), with an extra check because the daemon runs the configured programs as root.
+
+    Raises ConfigError if a user other than root can modify any of those programs.
+    """
+    settings = load(path)
+    for problem in trust.objections(settings.programs()):
+        raise problem
+    return settings
+
+
+def problems(path: str | None = None) -> list[ConfigError]:
+    """Return all errors in the settings, by file and line; empty if load() would succeed."""
+    return examine(path).problems
+
+
+class Examined(NamedTuple):
+    """The result of examine(). `settings` is None if there are problems."""
+
+    settings: Settings | None
+    problems: list[ConfigError]
+    warnings: list[Remark]
+
+
+def examine(path: str | None = None) -> Examined:
+    """Read the settings, and return all errors and warnings together."""
+    reading = _Reading(path or PATH, KNOWN)
+    reading.read_toml(must_exist=path is not None)
+    reading.read_vmmgr()
+    address = reading.address()
+    reading.check_together()
+    settings = None
+    if not reading.problems:
+        settings = reading.settings(address)
+    reading.problems.sort(key=lambda problem: (problem.path != reading.path, problem.path, problem.line))
+    return Examined(settings, reading.problems, reading.warnings)
+
+
+class _Reading(Reading):
+    """Extends the generic settings reader with the checks that are specific to corolistener's tables."""
+
+    def _take_table(self, name: str, table: dict[str, Any]) -> None:
+        """Without `directory`, [database] only marks the database as replicated, and may hold any keys."""
+        if name == "database" and "directory" not in table:
+            known = kinds_of(Database)
+            if key := next((each for each in table if each not in known), None):
+                self.warnings.append(
+                    Remark(self.path, self.line(name, key), f"unknown key {key[:60]!r} in [database] is ignored")
+                )
+            table = {key: value for key, value in table.items() if key in known}
+        super()._take_table(name, table)
+
+    def read_vmmgr(self) -> None:
+        """Read the cloud IP settings from VMmanager's file if the TOML file does not set them."""
+        said = self.given["vmmgr"].get("conf")
+        path = str(said.value) if said else Vmmgr().conf
+        if said and not Path(path).exists():
+            self.refuse(said.line, f"vmmgr.conf: there is no file {path}")
+        try:
+            found = vmmgr.read(path, tuple(VMMGR_NAMES))
+        except ConfigError as error:
+            self.problems.append(error)
+            return
+        for name, given in found.items():
+            key = VMMGR_NAMES[name]
+            if key not in self.given["cloud"]:
+                self.take_value(self.given["cloud"], key, kinds_of(Cloud)[key], given, shown=name)
+
+    def address(self) -> CloudAddress | None:
+        """Return the cloud IP with its prefix length, or None without a cloud IP."""
+        cloud = self.given["cloud"]
+        if "ip" not in cloud:
+            if not self.problems:  # after errors, the IP may be set but invalid, so the warning could be wrong
+                self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
+            return None
+        ip = str(cloud["ip"].value)
+        family = 6 if ":" in ip else 4
+        prefix = 128 if family == 6 else 32
+        mask = cloud.get("mask")
+        if mask is None:
+            text = f"no mask is given for {ip}: it will be held as /{prefix}"
+            self.warnings.append(Remark(cloud["ip"].path, cloud["ip"].line, text))
+        else:
+            try:
+                prefix = kinds.prefix_length(str(mask.value), family)
+            except ValueError as error:
+                why = f"the mask {mask.value} does not fit {ip}: expected {error}"
+                self.problems.append(ConfigError(mask.path, mask.line, why))
+        device = cloud["device"].value if "device" in cloud else Cloud().device
+        return CloudAddress(ip, prefix, str(device))
+
+    def check_together(self) -> None:
+        """Reject values that are valid individually but contradict each other."""
+        service, fencing = self.given["service"], self.given["fencing"]
+        if "hook" in service and "unit" in service:
+            self.refuse(service["unit"].line, "service.unit: expected either hook or unit, found both")
+        restart, timeout = (
+            fencing[key].value if key in fencing else getattr(Fencing(), key) for key in ("restart_ms", "watchdog_timeout_ms")
+        )
+        if int(str(restart)) >= int(str(timeout)):
+            line = max(fencing[key].line for key in ("restart_ms", "watchdog_timeout_ms") if key in fencing)
+            why = f"restart_ms {restart} must be less than watchdog_timeout_ms {timeout}"
+            self.refuse(line, f"{why}: else the watchdog resets a node whose daemon is only being restarted")
+        self.check_agents()
+        self.check_vms()
+
+    def check_agents(self) -> None:
+        """Reject a fence agent that serves several nodes but has no option that identifies the target node.
+
+        Such an agent could switch off the wrong node, and the cluster would then wrongly believe that the lost node is off.
+        """
+        for position, agent in enumerate(self.elements["fencing.agent"]):
+            nodes, options = (agent[key].value if key in agent else () for key in ("nodes", "options"))
+            if isinstance(nodes, tuple) and len(nodes) > 1 and not names_a_node(options):
+                line = self.line("fencing", "agent", str(position), "options")
+                why = f"fencing.agent: {len(nodes)} nodes, but no option with {{node}} or {{name}} identifies the target node"
+                self.refuse(line, why)
+
+    def check_vms(self) -> None:
+        """Warn about valid [vms] settings that are probably a mistake."""
+        given = self.given["vms"]
+        if self.problems or not given:
+            return
+        first = min(each.line for each in given.values())
+        if "uri" not in given:
+            self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")
+        elif self.made("vms").manage == "shared" and not self.made("vms").shared_storage:
+            self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
+
+    def settings(self, address: CloudAddress | None) -> Settings:
+        """Return the settings. Call this only if reading them produced no errors."""
+        return Settings(
+            path=self.path if self.exists else "",
+            replicated="database" in self.present,
+            address=address,
+            agents=self.made_elements("fencing.agent"),
+            warnings=tuple(self.warnings),
+            lines=self.lines(),
+            **{name: self.made(name) for name in TABLES},
+        )
+
+
+def names_a_node(options: object) -> bool:
+    """Whether one of the agent's options names the node to switch off."""
+    return isinstance(options, tuple) and any("{node}" in value or "{name}" in value for _, value in options)

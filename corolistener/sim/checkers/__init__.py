@@ -1,0 +1,1 @@
+"""The rules that every run must keep, by topic. `checker` runs all of them."""

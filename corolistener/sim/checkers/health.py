@@ -1,0 +1,179 @@
+"""Determines whether the cluster has a working majority, and which proofs that majority can get about the other nodes.
+
+The answers come from the simulated machines and their disks. They do not depend on what a core believes.
+"""
+
+from typing import TYPE_CHECKING
+
+from corolistener.core.ledger import adopted
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.rows import Ledger, Version
+from corolistener.ids import NodeId
+from corolistener.sim.corosync import votequorum
+from corolistener.sim.machine.agents import AGENT_MS, Manner
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world import accounts
+from corolistener.sim.world.vms import STORAGE, VmOptions
+
+if TYPE_CHECKING:
+    from corolistener.sim.corosync.rings import Ring
+    from corolistener.sim.world.world import Daemon, World
+
+MET_MS = 3000
+"""The time after which the daemons of a working majority have exchanged and stored their state."""
+RECOVERY_MS, AGENT_RECOVERY_MS = 95_000, 150_000
+"""How long a fault may still delay a daemon after the fault has ended: the timeout of an action that hangs, and a back-off."""
+START_GRACES = 5
+"""A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety.md, rule 16)."""
+
+
+def serves(world: "World", machine: Machine) -> bool:
+    """Return whether no fault of this machine hinders the master's duties, or writing a file."""
+    slow = machine.hung or machine.stop_ms or machine.status_lies or machine.reload_refused
+    full = machine.disk.full or machine.disk.refused or machine.memory.full
+    return not (slow or full or machine.problems(world.options.cloud is not None))
+
+
+def controls_vms(world: "World", node: NodeId) -> bool:
+    """Return whether the hypervisor of this node reports to a daemon and carries out its calls."""
+    assert world.vm_world is not None
+    hypervisor = world.vm_world.nodes[node].hypervisor
+    return hypervisor.listener is not None and not hypervisor.frozen and not world.machines[node].hung
+
+
+def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
+    """Return whether the deadline of an armed watchdog proves that the node runs nothing (safety.md, rules 1 and 19)."""
+    unlabelled = any(adopted.KEY in dict(row.later) for row in ledger.on(node))
+    return ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak) and not unlabelled
+
+
+class Health:
+    """Tracks the working majority.
+
+    A majority works if its ring delivers messages and has more than half of all votes, counting only nodes whose daemon runs.
+    No fault may hinder one of these daemons, because that daemon might be the master or the best node for a VM.
+
+    - `members`: the daemons of the working majority; empty if the cluster has no such majority.
+    - `since`: the time of the last change of its ring or its daemons.
+    - `hindered`: the last time at which a fault hindered each daemon.
+    - `met`: for each node, the daemons of the last working majority that contained the node.
+    - `unattended`: the nodes that have been in a ring without a working daemon since then (safety.md, rule 4).
+    - `agent_failed`: the last time at which the fence agent for each node was faulty.
+    """
+
+    def __init__(self, world: "World") -> None:
+        self.world = world
+        self.members: dict[NodeId, Daemon] = {}
+        self.ring: Ring | None = None
+        self.since = 0
+        self.hindered: dict[Daemon, int] = {}
+        self.met: dict[NodeId, frozenset[Daemon]] = {}
+        self.unattended = set(world.machines)
+        self.agent_failed: dict[NodeId, int] = {}
+
+    def works(self, node: NodeId) -> bool:
+        """Return whether the node belongs to the working majority."""
+        return node in self.members
+
+    def steady_ms(self) -> int:
+        """Return how long the working majority has been unchanged and free of the consequences of faults."""
+        return self.world.heap.now - self.ready_at() if self.members else 0
+
+    def ready_at(self) -> int:
+        """Return the time from which nothing delays the working majority. The time may be in the future."""
+        recovered = [self.hindered[each] + RECOVERY_MS for each in self.members.values() if each in self.hindered]
+        return max([self.since, *recovered])
+
+    def look(self) -> None:
+        """Update all records."""
+        world, now = self.world, self.world.heap.now
+        self._note_faults(now)
+        ring, members = None, {}
+        for each in dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()):
+            if not world.totem.lives(each):
+                continue
+            there = {node: world.daemons[node] for node in each.nodes if self._attends(node, each)}
+            if len(each.nodes) > 1:
+                self.unattended |= set(each.nodes) - there.keys()
+            if self._majority(there):
+                ring, members = each, there
+        if (ring, members) != (self.ring, self.members):
+            self.ring, self.members, self.since = ring, members, now
+        elif now >= self.since + MET_MS:
+            self.met |= dict.fromkeys(members, frozenset(members.values()))
+            self.unattended -= members.keys()
+
+    def _note_faults(self, now: int) -> None:
+        world, vm_world = self.world, self.world.vm_world
+        for node, daemon in world.daemons.items():
+            if not serves(world, daemon.machine) or not self._hosts(node):
+                self.hindered[daemon] = now
+        for node, at in vm_world.nodes.items() if vm_world is not None else ():
+            if at.agent.manner is not Manner.WORKS:
+                self.agent_failed[node] = now
+
+    def _hosts(self, node: NodeId) -> bool:
+        """Return whether no fault of the hypervisor, the storage or the settings keeps this node from taking VMs."""
+        vm_world = self.world.vm_world
+        if vm_world is None:
+            return True
+        hypervisor = vm_world.nodes[node].hypervisor
+        known = node not in vm_world.blind and node not in vm_world.other_settings
+        return known and hypervisor.answers and not hypervisor.full and STORAGE in hypervisor.storages
+
+    def _attends(self, node: NodeId, ring: "Ring") -> bool:
+        """Return whether the node's daemon takes part in the ring."""
+        daemon = self.world.daemons.get(node)
+        carried = not ring.held and ring.lost is None
+        return carried and daemon is not None and daemon.responsive and daemon.connected and not daemon.poisoned
+
+    def _majority(self, there: "dict[NodeId, Daemon]") -> bool:
+        """Return whether these daemons of one ring are a working majority."""
+        world, first = self.world, next(iter(there), None)
+        if first is None or world.totem.deaf or first in world.totem.strangers or not world.totem.quorate(first):
+            return False
+        if any(each.asked or self.hindered.get(each) == world.heap.now for each in there.values()):
+            return False
+        ring, every = world.totem.nodes[first].ring, accounts.voters(world)
+        counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
+        most = accounts.most(tuple(there), world.totem.arbiter.holder is ring, every)
+        return counted and most and accounts.durable(world, there, first)
+
+    def ledger(self) -> Ledger:
+        """Return the newest ledger on the disks of the working majority."""
+        return max((each.machine.memory for each in self.members.values()), key=lambda memory: memory.version).ledger
+
+    def can_commit(self) -> bool:
+        """Return whether the members with an intact ledger are a majority (safety.md, rule 7)."""
+        machines = [each.machine for each in self.members.values()]
+        intact = [m.id for m in machines if m.memory.version != Version() and m.went_back != m.memory.writes]
+        return bool(intact) and accounts.durable(self.world, intact, intact[0])
+
+    def seen(self, node: NodeId) -> bool:
+        """Return whether a daemon of the working majority has been in a working majority with this node."""
+        return not self.met.get(node, frozenset()).isdisjoint(self.members.values())
+
+    def silent_ms(self, node: NodeId) -> int:
+        """Return the time within which the working majority counts the node as lost, and the node's lease and grace end."""
+        timing, known = self.world.options.timing, self.ledger().known.get(node)
+        lease_ms = max(timing.lease_ms, known.lease_ms if known is not None else 0)
+        stop_ms = max(timing.grace_ms, known.stop_ms if known is not None else 0)
+        in_ring = self.ring is not None and node in self.ring.nodes
+        return timing.restart_ms + timing.hello_ms + lease_ms * (1 + in_ring) + stop_ms
+
+    def proven_at(self, node: NodeId) -> int | None:
+        """Return the time by which the working majority can prove that this node runs nothing; None if it cannot."""
+        vm_world, timing, ledger = self.world.vm_world, self.world.options.timing, self.ledger()
+        known = ledger.known.get(node)
+        if vm_world is None or known is None or ledger.panic is not None or not self.can_commit():
+            return None
+        options, lost = vm_world.options, self.ready_at() + self.silent_ms(node)
+        found = [lost] if accounts.proof(ledger, node) is not None else []
+        if known.watchdog_ms and _watchdog_counts(options, ledger, node):
+            found.append(lost + known.watchdog_ms + timing.margin_ms)
+        if ProofKind.AGENT in options.proofs and options.agents:
+            repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0
+            awaited = 0 if self.seen(node) else START_GRACES * timing.start_grace_ms
+            takes_ms = vm_world.nodes[node].agent.latency_ms or AGENT_MS[2]
+            found.append(max(lost + awaited, repaired) + takes_ms + timing.agent_ms)
+        return min(found, default=None)

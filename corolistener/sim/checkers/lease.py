@@ -1,0 +1,78 @@
+"""Checks the lease rule, on which all other rules depend (safety.md, "The argument", 1 and 2).
+
+A node's lease is counted from its last confirmed heartbeat. A quorate view that excludes the node can only form after that
+heartbeat. So the node's lease must expire at most one lease duration after such a view has formed.
+"""
+
+from typing import TYPE_CHECKING
+
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.world import accounts
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.world import World
+
+SLACK_MS = 50
+RENEWED_MS = 1500
+"""The longest delay of a heartbeat, and the time until sim/checkers/health notices a fault."""
+
+
+class LeaseChecker:
+    """Checks that a node's lease expires soon enough once a quorate view has excluded the node.
+
+    - `without`: for each excluded node, the time of the exclusion and the lease duration that the view assumes for the node.
+    """
+
+    def __init__(self, world: "World") -> None:
+        self.world = world
+        self.without: dict[NodeId, tuple[int, int]] = {}
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        """Return the first violation, or None. `able` holds the state of each daemon that has no unprocessed events."""
+        self._account(able)
+        for node, daemon in self.world.daemons.items():
+            without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
+            if without is None or ends is None or self.world.options.two_node or self.world.machines[node].suspended:
+                continue
+            (since, lease_ms), until = without, self.world.time_of(node, ends)
+            if until > since + lease_ms + SLACK_MS:
+                return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
+        return self._too_short(able)
+
+    def _too_short(self, able: dict[NodeId, State]) -> str | None:
+        """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
+        health, timing = self.world.checker.health, self.world.options.timing
+        for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
+            s = able.get(node)
+            if s is None or s.lease.ends is None or self.world.daemons[node] is not daemon or not s.quorate:
+                continue
+            left_ms, lease_ms = s.lease.ends - daemon.now(), min(timing.lease_ms, daemon.config.timing.lease_ms)
+            if left_ms < lease_ms - 2 * timing.heartbeat_ms - RENEWED_MS:
+                return f"node {node} has only {left_ms} ms of its lease left, although its ring is healthy"
+        return None
+
+    def _account(self, able: dict[NodeId, State]) -> None:
+        """Record in `without` which nodes the quorate view excludes. A view counts only after nodes with a majority of all
+        votes have installed it."""
+        seen = [s for s in able.values() if s.quorate and s.group.settled and s.me in s.group.peers]
+        rings: dict[object, list[State]] = {}
+        for s in seen:
+            rings.setdefault(s.group.ring, []).append(s)
+        every = accounts.voters(self.world)
+        there = max(rings.values(), key=lambda line: every.votes([s.me for s in line]), default=[])
+        holder = self.world.totem.arbiter.holder
+        device = bool(there) and holder is not None and holder.id == there[0].group.ring
+        for node in self.world.machines:
+            missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
+            if accounts.most(missing, device, every):
+                self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
+            else:
+                self.without.pop(node, None)
+
+    def _counted(self, node: NodeId, there: list[State]) -> int:
+        """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that
+        ledger does not list the node, return the duration from the common settings."""
+        newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)
+        known = newest.ledger.known.get(node) if newest is not None else None
+        return known.lease_ms if known is not None else self.world.options.timing.lease_ms

@@ -1,0 +1,49 @@
+"""Checks that other messages, from any node, never delay a heartbeat."""
+
+from typing import TYPE_CHECKING
+
+from corolistener.ids import NodeId
+
+if TYPE_CHECKING:
+    from corolistener.sim.corosync.rings import Ring
+    from corolistener.sim.world.world import Daemon, World
+
+LATE_MS = 1000
+"""The longest allowed delay of a heartbeat. A healthy ring needs a few ms, but a daemon with a backlog needs longer."""
+
+
+class MessageChecker:
+    """Checks that a healthy node receives its own heartbeats in time.
+
+    - `well`: for each node, the time since which its ring and its daemon have been healthy.
+    """
+
+    def __init__(self, world: "World") -> None:
+        self.world = world
+        self.well: dict[NodeId, int] = {}
+
+    def look(self) -> str | None:
+        """Return the first violation, or None."""
+        now, nodes = self.world.heap.now, self.world.totem.nodes
+        rings = {id(each.ring): each.ring for each in nodes.values()}
+        whole = {key for key, ring in rings.items() if self._whole(ring)}
+        for node, daemon in self.world.daemons.items():
+            if node not in nodes or id(nodes[node].ring) not in whole or not self._well(node, daemon):
+                self.well.pop(node, None)
+                continue
+            since = self.well.setdefault(node, now)
+            sent = daemon.pump.core.state.lease.in_flight
+            if sent is not None and min(now - since, daemon.now() - sent) > LATE_MS:
+                return f"the heartbeat of node {node} is {daemon.now() - sent} ms late, although the ring is healthy"
+        return None
+
+    def _well(self, node: NodeId, daemon: "Daemon") -> bool:
+        """Return whether the daemon is healthy. If the ring is healthy too, only other messages can delay a heartbeat."""
+        joined = daemon.connected and self.world.totem.nodes[node].joined
+        # A daemon whose core has failed sends no heartbeats. Such daemons are checked in sim/checkers/broken.
+        return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None
+
+    def _whole(self, ring: "Ring") -> bool:
+        """Return whether the ring delivers messages to all its nodes."""
+        nodes = self.world.totem.nodes
+        return not ring.held and self.world.totem.lives(ring) and not any(nodes[node].frozen for node in ring.nodes)

@@ -1,0 +1,151 @@
+"""Checks that a working majority makes progress while the faults of the other nodes last (safety.md, "No VM is forgotten").
+
+The majority must start the service, adopt new VMs, and run every VM that should run. Each task has a deadline. If a task needs
+a proof about a lost node, the deadline counts from the time at which that proof is available (sim/checkers/health).
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.reports import Pause
+from corolistener.core.model.rows import Ledger, Placed
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.health import RECOVERY_MS, Health, controls_vms
+from corolistener.sim.checkers.vms import identity
+from corolistener.sim.machine.instances import BULKY, image_of
+from corolistener.sim.world import accounts
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.vms import VmWorld
+    from corolistener.sim.world.world import World
+
+LOOK_MS = 250
+TASK_MS = 15_000
+"""The time that a task may take once nothing is in its way: a few commits of the ledger, and the slowest starts."""
+MOVE_MS = 20_000
+"""The additional time for a VM that is being moved: the slowest migration, and the wait for late reports."""
+CRASHES, CRASHES_MS = 3, 600_000
+"""The cluster may give a VM up after this number of crashes within this time (safety.md, "Promises")."""
+
+Task = tuple[str, int]
+"""What the cluster has not done yet, and the time from which nothing is in the way."""
+
+
+class ProgressChecker:
+    """Checks the deadlines of a working majority.
+
+    - `owed`: the tasks that the majority can do and has not done, each with the time from which its deadline counts.
+    - `locked`: for each node outside the majority, its daemon and the time from which that daemon can destroy instances.
+    """
+
+    def __init__(self, world: "World", health: Health) -> None:
+        self.world, self.health = world, health
+        self.owed: dict[str, int] = {}
+        self.locked: dict[NodeId, tuple[object, int]] = {}
+        self.next_at = 0
+
+    def look(self) -> str | None:
+        """Return the first violation, or None."""
+        now = self.world.heap.now
+        if now < self.next_at:
+            return None
+        self.next_at = now + LOOK_MS
+        self.health.look()
+        tasks = dict([*self._service(), *self._vms()]) if self.health.members else {}
+        self.owed = {what: max(free_at, self.owed.get(what, now)) for what, free_at in tasks.items()}
+        for what, since in self.owed.items():
+            if now > since + TASK_MS:
+                return f"{what}, although nodes {sorted(self.health.members)} have worked since {self.health.since} ms"
+        return None
+
+    def _service(self) -> Iterator[Task]:
+        """Yield the start of the service, unless it runs on a member or needs a proof that does not exist."""
+        health = self.health
+        if any(each.machine.service for each in health.members.values()):
+            return
+        times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
+        if None not in times:
+            yield "the service is not started", max([health.ready_at(), *filter(None, times)])
+
+    def _released_at(self, node: NodeId) -> int | None:
+        """Return the time by which the majority knows that a node does not run the service; None if it cannot know."""
+        health = self.health
+        if self.world.options.serving.promotes or node in health.unattended:
+            return health.proven_at(node)
+        return health.ready_at() + health.silent_ms(node)
+
+    def _vms(self) -> Iterator[Task]:
+        """Yield the VMs that wait for their adoption or their start."""
+        vm_world, health = self.world.vm_world, self.health
+        if vm_world is None or not health.can_commit() or not vm_world.unmeasured.isdisjoint(health.members):
+            return
+        ledger = health.ledger()
+        if ledger.panic is not None:
+            return
+        yield from self._new_vms(vm_world, ledger)
+        for row in ledger.placements.values():
+            runs = any(map(health.works, vm_world.executions.now.get(image_of(row.vm), ())))
+            if not runs and _should_run(vm_world, row) and (free_at := self._free_at(vm_world, ledger, row)) is not None:
+                yield f"{row.vm.name} is not started", free_at
+
+    def _new_vms(self, vm_world: "VmWorld", ledger: Ledger) -> Iterator[Task]:
+        for node in self.health.members:
+            for name, instance in vm_world.nodes[node].hypervisor.instances.items():
+                new = instance.running and name not in ledger.placements and name not in vm_world.users.doubled
+                if new and not identity.strange(vm_world, node, image_of(instance.vm)):
+                    yield f"{name} is not adopted", self.health.ready_at()
+
+    def _free_at(self, vm_world: "VmWorld", ledger: Ledger, row: Placed) -> int | None:
+        """Return the time from which nothing prevents the start of this VM; None if an obstacle remains."""
+        health = self.health
+        lost = [node for node in row.holders if not health.works(node)]
+        if len(lost) == len(row.holders) and not self._fits(vm_world, ledger, row):
+            return None
+        stored = (row.vm.name, row.vm.definition)
+        if not any(stored in each.machine.memory.definitions for each in health.members.values()):
+            return None  # the VM's node failed before the definition reached another disk
+        times = [*map(health.proven_at, lost), *self._unlocked_at(vm_world, row)]
+        return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
+
+    def _fits(self, vm_world: "VmWorld", ledger: Ledger, row: Placed) -> bool:
+        """Return whether the master must find a node for this lost VM. A manager that relocates VMs chooses by itself."""
+        return not self.world.options.serving.relocates and bool(accounts.taker(vm_world, self.health.members, ledger, row))
+
+    def _unlocked_at(self, vm_world: "VmWorld", row: Placed) -> Iterator[int | None]:
+        """Yield when each lost node must have destroyed the instance that locks the VM's image; None if the node cannot."""
+        world, now = self.world, self.world.heap.now
+        for node, at in vm_world.nodes.items() if vm_world.options.locks else ():
+            instance, daemon = at.hypervisor.instances.get(row.vm.name), world.daemons.get(node)
+            if instance is None or self.health.works(node):
+                continue
+            # Without a label, the node cannot tell the instance from a new VM of its user (safety.md, rule 13).
+            able = daemon is not None and daemon.responsive and controls_vms(world, node) and instance.generation
+            if not able or not vm_world.options.watchdog_ms or vm_world.options.weak:
+                self.locked.pop(node, None)
+                yield None
+                continue
+            if self.locked.get(node, (None, 0))[0] is not daemon:
+                self.locked[node] = daemon, now
+            hindered = self.health.hindered[daemon] + RECOVERY_MS if daemon in self.health.hindered else 0
+            waits_ms = self.health.silent_ms(node) + vm_world.options.watchdog_ms + world.options.timing.margin_ms
+            yield max(self.locked[node][1] + waits_ms, hindered)
+
+
+def _should_run(vm_world: "VmWorld", row: Placed) -> bool:
+    """Return whether the VM should run, and neither its user nor its guest has given the cluster a reason to wait."""
+    name, users = row.vm.name, vm_world.users
+    if not row.on or row.frozen or not users.wanted.get(name) or row.vm.later or row.vm.definition.startswith(BULKY):
+        return False
+    if any(name in touched for touched in (users.doubled, users.let_go, users.paused, users.asked_up)):
+        return False
+    if sum(at > vm_world.world.heap.now - CRASHES_MS for at in users.crashed.get(name, ())) >= CRASHES:
+        return False
+    return not any(_blocks(vm_world, node, row) for node in vm_world.nodes)
+
+
+def _blocks(vm_world: "VmWorld", node: NodeId, row: Placed) -> bool:
+    """Return whether this node hides the VM, has another VM of its name, or has a job that keeps the VM paused."""
+    name, hypervisor = row.vm.name, vm_world.nodes[node].hypervisor
+    instance = hypervisor.instances.get(name)
+    busy = instance is not None and not instance.running and instance.pause is Pause.BUSY
+    return busy or name in hypervisor.hidden or hypervisor.defined.get(name, row.vm.uuid) != row.vm.uuid

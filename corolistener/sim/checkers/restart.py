@@ -1,0 +1,167 @@
+"""Checks that a daemon restart does not affect other nodes, VMs or the service (safety.md, rule 22).
+
+A restart is checked only if the cluster was stable and stays stable: the ring is unchanged and quorate, the other members'
+daemons keep running, and the new process starts within `restart_ms`. The checker reads these conditions from the simulator's
+state, not from the cores under test.
+"""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from corolistener.core.model.config import ConfigId
+from corolistener.core.model.lifecycle import Mode, Phase
+from corolistener.core.protocol.actions import StopService, SuspendVm
+from corolistener.core.protocol.reasons import Reason
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+
+if TYPE_CHECKING:
+    from corolistener.sim.corosync.rings import Ring
+    from corolistener.sim.world.world import Daemon, World
+
+WATCHED_MS = 15_000
+EARLY_MS = 500
+"""The margin in ms that a restarted daemon needs to join the group. The daemon must start at least this long before
+`restart_ms` expires."""
+NOTICED = frozenset({Reason.QUORUM_LOST, Reason.LEASE_ENDED, Reason.NOT_MASTER, Reason.SUPERSEDED_MASTER, Reason.DISALLOWED})
+"""Reasons for suspending a VM or stopping the service. In a stable cluster, these reasons arise only from a daemon restart."""
+
+
+@dataclass(slots=True)
+class Restart:
+    """A daemon restart that is being checked.
+
+    - `others`: the daemons of the ring's other members.
+    - `files`: the id of the corosync.conf on each member's disk.
+    - `next`: the new daemon process, or None if it has not started yet.
+    """
+
+    since: int
+    ring: "Ring"
+    others: dict[NodeId, "Daemon"]
+    master: NodeId | None
+    agreed: ConfigId
+    files: tuple[ConfigId, ...]
+    next: "Daemon | None" = None
+
+
+class Rest(NamedTuple):
+    """The state of a stable cluster before a restart. `daemons`: the daemons of all nodes in the ring."""
+
+    ring: "Ring"
+    daemons: "dict[NodeId, Daemon]"
+    master: NodeId | None
+    agreed: ConfigId
+    files: tuple[ConfigId, ...]
+
+    def ended(self, node: NodeId, now: int) -> Restart:
+        """Return a `Restart` record for this node, whose daemon has just exited."""
+        others = {other: daemon for other, daemon in self.daemons.items() if other != node}
+        return Restart(now, self.ring, others, self.master, self.agreed, self.files)
+
+
+class RestartChecker:
+    """Checks restarts of daemons. `rested`: the nodes whose daemon was in a stable state at the last check."""
+
+    def __init__(self, world: "World") -> None:
+        self.world = world
+        self.rested: dict[NodeId, Rest] = {}
+        self.watched: dict[NodeId, Restart] = {}
+        self.heard = 0
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        """Return the first violation, or None."""
+        for node, rest in list(self.rested.items()):
+            if self.world.daemons.get(node) is not rest.daemons[node]:
+                self.watched[node] = rest.ended(node, self.world.heap.now)
+                del self.rested[node]
+        for node in [node for node, each in self.watched.items() if not self._still(node, each)]:
+            del self.watched[node]
+        self._rest(able)
+        return self._acted() or next((why for node in self.watched if (why := self._noticed(node, able)) is not None), None)
+
+    def _still(self, node: NodeId, each: Restart) -> bool:
+        """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
+        world = self.world
+        daemon, past = world.daemons.get(node), world.heap.now - each.since
+        if not self._cluster_stable(node, each):
+            return False
+        if each.next is None and world.machines[node].barred:
+            return False  # the daemon cannot start, so cli/let_go may have stopped the service
+        if world.machines[node].status_lies:
+            return False  # a new daemon checks the service at startup, and a false result makes it stop the service
+        if each.next is None and daemon is not None and past < world.options.timing.restart_ms - EARLY_MS:
+            each.next = daemon
+        if each.next is None:
+            return daemon is None and past < world.options.timing.restart_ms - EARLY_MS
+        going = each.next is daemon and not _disturbed(daemon)
+        return going and self._files(each.ring) == each.files and past < WATCHED_MS
+
+    def _cluster_stable(self, node: NodeId, each: Restart) -> bool:
+        """Return whether the node's ring is unchanged and quorate, and no fault affects its machines or other daemons."""
+        world, corosync = self.world, self.world.totem.nodes.get(node)
+        if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
+            return False
+        if each.ring.limit is not None or each.ring.held:
+            return False  # the ring delivers no messages
+        if any(world.daemons.get(other) is not was or _disturbed(was) for other, was in each.others.items()):
+            return False
+        # A problem on a node may cause a change of master, because a new daemon checks at once whether it can run the service.
+        return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
+
+    def _rest(self, able: dict[NodeId, State]) -> None:
+        """Record the daemons in stable rings: quorate, with a settled view and a master. Only these daemons' restarts count."""
+        world = self.world
+        self.rested.clear()
+        for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():
+            states = [able[node] for node in ring.nodes if node in able]
+            if len(states) < len(ring.nodes) or not all(self._at_rest(s, ring) for s in states):
+                continue
+            daemons, files = {node: world.daemons[node] for node in ring.nodes}, self._files(ring)
+            for s in states:
+                self.rested[s.me] = Rest(ring, daemons, s.elected.master, s.in_force.file, files)
+
+    def _at_rest(self, s: State, ring: "Ring") -> bool:
+        group = s.group
+        whole = group.ring == ring.id and group.settled and group.present == ring.nodes and not group.pending
+        master = s.elected.master
+        clear = s.quorate and s.mode is Mode.RUNNING and not s.out.hello and master is not None and s.lease.ends is not None
+        calm = s.role.phase is Phase.IDLE if master != s.me else s.role.phase is Phase.SETTLED
+        return whole and clear and calm and not any(peer.disallowed or peer.unable for peer in group.peers.values())
+
+    def _acted(self) -> str | None:
+        """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
+        told, self.heard = self.world.told[self.heard :], len(self.world.told)
+        for _, node, what in told:
+            watched = self.watched.get(node)
+            if watched is None or watched.next is None or not isinstance(what, SuspendVm | StopService):
+                continue
+            if what.reason in NOTICED and (isinstance(what, SuspendVm) or watched.master == node):
+                return f"the daemon restart on node {node} caused {type(what).__name__}: {what.reason.value}"
+        return None
+
+    def _noticed(self, node: NodeId, able: dict[NodeId, State]) -> str | None:
+        each = self.watched[node]
+        for other in each.ring.nodes:
+            s = able.get(other)
+            if s is None or s.group.ring != each.ring.id:
+                continue
+            peer = s.group.peers.get(node)
+            if peer is not None and peer.disallowed:
+                return f"node {other} has quarantined node {node} only because of a daemon restart"
+            master, same = s.elected.master, s.in_force.file == each.agreed
+            if s.group.settled and same and master != each.master and self._same_files(each):
+                return f"a daemon restart on node {node} changed the master from node {each.master} to node {master}"
+        return None
+
+    def _same_files(self, each: Restart) -> bool:
+        """Return whether corosync.conf is unchanged on all members. A changed file could lead to a different master."""
+        return all(file == each.agreed for file in self._files(each.ring))
+
+    def _files(self, ring: "Ring") -> tuple[ConfigId, ...]:
+        return tuple(self.world.machines[node].disk.load()[0].id for node in ring.nodes)
+
+
+def _disturbed(daemon: "Daemon") -> bool:
+    """Return whether the daemon is paused, was asked to leave, or was made to fail."""
+    return daemon.paused or bool(daemon.asked) or daemon.poisoned

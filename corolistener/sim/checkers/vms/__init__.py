@@ -1,0 +1,1 @@
+"""The rules about VMs and the ledger."""

@@ -1,0 +1,480 @@
+"""Safety rules about VMs and the ledger, checked across nodes against the true state of hypervisors and disks.
+
+Each method checks a rule of safety.md, "The argument". An action that a user takes by hand is not a violation, but the cluster
+must correct the result within `BY_HAND_MS`.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from corolistener.core.ledger import replication
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.reports import Inventory
+from corolistener.core.model.rows import Ledger, Placed, Rows, Version, same_term
+from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, StartVm, StopVm, SuspendVm, TicketedAction, Until
+from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Term
+from corolistener.core.state import State
+from corolistener.ids import Instant, NodeId, VmName
+from corolistener.sim.checkers.allowances import Allowance
+from corolistener.sim.checkers.health import controls_vms
+from corolistener.sim.checkers.vms import identity
+from corolistener.sim.checkers.vms.cold_start import StartChecker
+from corolistener.sim.checkers.vms.ends import started_again
+from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
+from corolistener.sim.checkers.vms.pauses import Pauses
+from corolistener.sim.checkers.vms.promises import Promises
+from corolistener.sim.machine.executions import Interval
+from corolistener.sim.machine.instances import image_of
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.machine.vm_jobs import kind_of, name_of
+from corolistener.sim.world import accounts, vm_changes
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.vms import VmWorld
+    from corolistener.sim.world.world import Daemon, World
+
+BY_HAND_MS = 5000
+NEWS_MS = 1000
+"""The maximum time in ms from a hypervisor event to the daemon's reaction."""
+SLACK_MS = 100
+FEW, SELDOM = 12, 16
+"""In clusters with more than FEW nodes, the checker fully compares the ledgers only every SELDOM versions, to save time."""
+
+
+class VmChecker:
+    """Checks a simulated cluster with VMs. `wrong` holds the first violation, which `Checker.look` raises."""
+
+    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
+        self.world, self.vm_world = world, vm_world
+        self.wrong: str | None = None
+        self.lease_until: dict[NodeId, int] = {}
+        self.unleased: dict[NodeId, int] = {}
+        self.history: dict[Version, Rows] = {Version(): Rows()}
+        self.parents: dict[Version, Version] = {}
+        self.versions: dict[NodeId, tuple[object, Version]] = {}
+        self.suspect: dict[Version, tuple[Append, str]] = {}
+        """Invalid ledger changes that a master has proposed, each with its violation, by the version that they would create."""
+        self.top = Version()
+        self.sure: dict[NodeId, int] = {}
+        """For each node, the time since which its ledger has been open and the ledger's term has been stored by a majority.
+        Before that time, the node cannot detect that a VM was started by hand."""
+        self.vague: dict[tuple[VmName, NodeId], int] = {}
+        """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
+        ledger row was not committed."""
+        self.looked_at = -1
+        self.promises = Promises(world)
+        self.placed: set[VmName] = set()
+        """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
+        self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
+        """The daemon that last suspended each instance."""
+        self.spoken: set[tuple[NodeId, VmName]] = set()
+        """All instances that a daemon has ever reported, as (node, stable identifier of the VM)."""
+        self.leased: dict[NodeId, Daemon] = {}
+        """For each node, the most recent daemon process that has held a lease."""
+        self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
+        """The last time at which each instance was unmanaged for a valid reason."""
+        self.starts = StartChecker(world)
+        self.pauses = Pauses(world, vm_world)
+
+    def found(self, why: str | None) -> None:
+        if self.wrong is None:
+            self.wrong = why
+
+    def look(self) -> None:
+        """Check all rules that can be violated at any time."""
+        self.starts.look()
+        self._runs_once()
+        self._only_under_a_lease()
+        for node, daemon in self.world.daemons.items():
+            self._equal_versions(node, daemon)
+        if self.looked_at != self.world.heap.now:
+            self.looked_at = self.world.heap.now
+            for node, daemon in self.world.daemons.items():
+                self._stays_committed(node, daemon.pump.core.state)
+
+    # -- where VMs are running
+
+    def _runs_once(self) -> None:
+        """Check that no VM runs on two nodes at the same time."""
+        for name in self.vm_world.executions.twice:
+            where = self.vm_world.executions.now[name].values()
+            lawful = [each for each in where if not each.rogue and not self._misplaced(each)]
+            if len(lawful) > 1:
+                self.found(f"{name} runs on nodes {', '.join(str(each.node) for each in where)}")
+            for each in where:
+                if each in lawful:
+                    continue
+                if self.world.checker.health.works(each.node) and self.vm_world.newest().panic is None:
+                    self.world.checker.allowances.use(Allowance.SECOND_INSTANCE, each.node, name)
+                sure = max(self._known_since(name, each), self.sure.get(each.node, self.world.heap.now))
+                if each.rogue and self.world.heap.now > sure + BY_HAND_MS:
+                    how = "started by hand" if each.by_hand else "left by a migration or a false proof"
+                    self.found(f"{name}, {how} on node {each.node}, still runs there beside its other instance")
+
+    def _misplaced(self, each: Interval) -> bool:
+        """Return whether a user started this instance as a duplicate, on a node other than the VM's assigned node."""
+        if not each.by_hand or each.vm not in self.vm_world.users.doubled:
+            return False
+        instance = identity.instance_of(self.vm_world, each.node, each.vm)
+        row = self.vm_world.newest().row_of(instance.vm) if instance is not None else None
+        return row is not None and each.node not in row.holders
+
+    def _known_since(self, name: VmName, each: Interval) -> int:
+        """Return the time since which the cluster has been able to detect that this instance is a duplicate.
+
+        If the ledger places the VM elsewhere, only the daemon on this instance's node must be working. Otherwise the daemons on
+        the nodes of all instances must be working. During a panic no VM is added to the ledger, so duplicates of a VM without a
+        ledger row cannot be detected.
+        """
+        daemon = self.world.daemons.get(each.node)
+        ledger = daemon.pump.core.state.replica.ledger if daemon is not None else Ledger()
+        row = ledger.placements.get(name)
+        if row is None and ledger.panic is not None:
+            self.vague[name, each.node] = self.world.heap.now
+            return self.world.heap.now
+        if daemon is not None and not self._on_disks(daemon.pump.core.state, name):
+            self.vague[name, each.node] = self.world.heap.now
+        others = () if row is not None and each.node not in row.holders else self.vm_world.executions.now[name].values()
+        return max(self.vague.get((name, each.node), 0), *map(self._able_since, (each, *others)))
+
+    def _able_since(self, each: Interval) -> int:
+        """Return the time since which the node's daemon has been able to stop this instance, or now if it is still unable."""
+        node, now = each.node, self.world.heap.now
+        daemon, hypervisor = self.world.daemons.get(node), self.vm_world.nodes[node].hypervisor
+        if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen:
+            return now
+        if any(kind_of(job.action) in ("vm-suspend", "vm-stop") for job in hypervisor.jobs.get(each.vm, ())):
+            return now
+        if any(fault.startswith(("vm-suspend", "vm-stop")) for fault in self.world.machines[node].hung):
+            return now
+        able = max(each.since, self.world.checker.back.get(node, 0), hypervisor.able_at)
+        s = daemon.pump.core.state
+        if s.mode in (Mode.ADOPTING, Mode.RUNNING) and not s.lease.ever_held and s.adopt_until is not None:
+            able = max(able, self._time(node, s.adopt_until))
+        return able
+
+    def _time(self, node: NodeId, instant: Instant) -> int:
+        """Return the simulated time at which a node's clock shows `instant`."""
+        return (instant - self.world.offset[node]) * 1_000_000 // (1_000_000 + self.world.drift[node])
+
+    def _only_under_a_lease(self) -> None:
+        """Check that a VM stops running within grace_ms after its node's lease has expired. If the VM cannot be suspended, the
+        watchdog must reset the node."""
+        now = self.world.heap.now
+        for node, daemon in self.world.daemons.items():
+            ends = daemon.pump.core.state.lease.ends
+            if ends is not None:
+                self.leased[node] = daemon
+                until = self.lease_until[node] = max(self.lease_until.get(node, 0), self._time(node, ends))
+                if until > now:
+                    self.unleased.pop(node, None)
+                    continue
+            self.unleased.setdefault(node, now)
+        suspects = {node for node in self.vm_world.nodes if self.lease_until.get(node, 0) <= now or node in self.unleased}
+        for node in sorted(suspects):
+            for each in self.vm_world.executions.on(node):
+                if self.unheard_of(each) or identity.strange(self.vm_world, node, each.vm):
+                    self.unmanaged_at[node, each.vm] = now
+                    continue
+                self._stops_in_time(each)
+
+    def _stops_in_time(self, each: Interval) -> None:
+        """Check that the daemon or the watchdog stops a managed VM in time if the VM's node has no lease."""
+        node, now, timing = each.node, self.world.heap.now, self.world.options.timing
+        watchdog = self.vm_world.nodes[node].watchdog
+        managed_since = self.unmanaged_at.get((node, each.vm), 0)
+        since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
+        over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
+        true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
+        if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
+            self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
+        daemon = self.world.daemons.get(node)
+        if daemon is not None and daemon.responsive and controls_vms(self.world, node):
+            self.world.checker.allowances.use(Allowance.NO_LEASE, node, each.vm)
+        able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
+        if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
+            self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
+
+    def unheard_of(self, each: Interval) -> bool:
+        """Return whether this VM may run without a lease. It may if no other node would start the VM (safety.md, rule 13).
+
+        All of the following must hold:
+        - The instance has no generation label.
+        - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
+        - The node has never reported the VM, or the daemon on its node has never held a lease.
+        """
+        instance, daemon = identity.instance_of(self.vm_world, each.node, each.vm), self.world.daemons.get(each.node)
+        if instance is None or instance.generation:
+            return False
+        mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
+        named = mine.row_of(instance.vm) is not None if each.by_hand else each.vm in self.placed
+        blind = each.node in self.vm_world.blind  # a daemon without a configured hypervisor reports no VMs
+        untold = blind or (each.node, each.vm) not in self.spoken
+        return not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
+
+    # -- actions
+
+    def before(self, machine: Machine, action: TicketedAction) -> None:
+        """Check an action before an external system receives it."""
+        self.found(identity.touches(self.vm_world, machine.id, action))
+        self.found(identity.destroys_a_users(self.vm_world, machine.id, action))
+        match action:
+            case StartVm() | ResumeVm():
+                self.found(self.promises.broken(machine.id, action))
+                self.found(started_again(self.world, self.vm_world, machine.id, action))
+                self.found(vm_changes.stale(self.vm_world, machine.id, action))
+                self.found(vm_changes.old_memory(self.vm_world, machine.id, action))
+                self.found(self.pauses.broken(machine.id, action))
+                self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
+                self._placement_committed(machine.id, name_of(action), type(action).__name__)
+            case SuspendVm(name=name):
+                self.halted[machine.id, name] = self.world.daemons.get(machine.id)
+            case StopVm(name=name) if self._never_managed(machine.id, name):
+                self.found(f"node {machine.id} destroys {name}, which no ledger has ever named")
+            case Fence(node=node):
+                self.found(self.starts.fenced(machine.id, node))
+            case FeedWatchdog(until=Until(not_after=not_after)):
+                ends = self.world.daemons[machine.id].pump.core.state.lease.ends
+                if ends is None or not_after > ends:
+                    self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
+            case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # skip a daemon that just resumed
+                for each in self.vm_world.executions.on(machine.id):
+                    if self.unheard_of(each) or identity.strange(self.vm_world, machine.id, each.vm):
+                        continue
+                    told = max(
+                        each.since,
+                        self.world.checker.back.get(machine.id, 0),
+                        self.vm_world.nodes[machine.id].hypervisor.able_at,
+                    )
+                    if machine.id not in self.world.checker.away and self.world.heap.now > told + NEWS_MS:
+                        self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
+
+    def _never_managed(self, node: NodeId, name: VmName) -> bool:
+        """Return whether the instance exists and its VM has never been in any ledger."""
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        return (
+            instance is not None
+            and image_of(instance.vm) not in self.placed
+            and self.vm_world.newest().row_of(instance.vm) is None
+        )
+
+    def created(self, node: NodeId, action: StartVm) -> None:
+        """Check that the daemon creates each instance in the suspended state. This lets the daemon check its lease again before
+        the VM runs. Instances that were started by hand have no generation label and are ignored."""
+        name, instance = action.vm.name, self.vm_world.nodes[node].hypervisor.instances.get(action.vm.name)
+        runs = self.vm_world.executions.now.get(image_of(action.vm), {}).get(node)
+        ours = instance is not None and instance.generation == action.generation
+        if ours and runs is not None and runs.since == self.world.heap.now:
+            self.found(f"{name} was created running on node {node}")
+
+    def _former_holders_stopped(self, node: NodeId, name: VmName, what: str) -> None:
+        """Before a VM starts, check that no other node runs the VM or is about to resume it. The cluster must ensure this with
+        a proof, for every node that had the VM before, that the VM has stopped there."""
+        row = self.world.daemons[node].pump.core.state.replica.ledger.placements.get(name)
+        for other, each in self.vm_world.executions.now.get(image_of(row.vm) if row is not None else name, {}).items():
+            if other != node and not each.rogue and not self._misplaced(each):
+                self.found(f"{what}({name}) on node {node} while it runs on node {other}")
+        for other, at in self.vm_world.nodes.items():
+            resumes = [job for job in at.hypervisor.jobs.get(name, ()) if isinstance(job.action, ResumeVm)]
+            if other != node and resumes:
+                self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
+
+    def _placement_committed(self, node: NodeId, name: VmName, what: str) -> None:
+        """Check that a node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority.
+        Exception: the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
+        s = self.world.daemons[node].pump.core.state
+        instance, ledger = self.vm_world.nodes[node].hypervisor.instances.get(name), s.replica.ledger
+        row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
+        unmanaged = name in self.vm_world.users.let_go or (node, name) in self.vm_world.users.hidden
+        strange = unmanaged or name in ledger.placements  # unmanaged, or a name conflict
+        if row is None and instance is not None and strange and what == ResumeVm.__name__:
+            return
+        if row is None or node not in row.holders:
+            self.found(f"{what}({name}) on node {node}, where it is not placed")
+            return
+        name = row.vm.name  # the ledger may still have the VM's former name
+        if not self._on_disks(s, name):
+            disks = self._disks(_version_of(s, name))
+            self.found(f"{what}({name}) on node {node} by a placement that is on the disks of {disks} only")
+
+    def said(self, node: NodeId, message: Message) -> None:
+        """Check a message that a daemon sends to the group."""
+        match message:
+            case Inventory():
+                self.promises.said(node, message)
+                self.spoken |= {(node, image_of(each.vm)) for each in message.instances}
+            case Hello():
+                self.spoken |= {(node, image_of(each.vm)) for each in message.inventory.instances}
+            case Farewell():
+                self.found(locked_at_farewell(self.world, node) or vote_needed(self.world, node))
+            case Term():
+                self._opens(message)
+            case OpenLedger():
+                self.top = Version()  # committed versions may be lost when an operator forces the ledger open
+            case _:
+                pass
+
+    def decided(self, node: NodeId, message: Message) -> None:
+        """Check a ledger change that a master proposes: a VM that should run must not be dropped, and a VM must be placed only
+        on a node that can run it.
+
+        The check uses the current state, but a violation is reported only if the change takes effect. A daemon that resumes
+        from a pause just before its lease ends may propose changes for a ring that no longer exists. Such proposals are
+        harmless, because all nodes reject them.
+        """
+        if not isinstance(message, Append):
+            return
+        s = self.world.daemons[node].pump.core.state
+        wrong, self.wrong = self.wrong, None
+        self._proposed(s, node, message)
+        if self.wrong is not None:
+            self.suspect[replace(message.at, index=message.at.index + 1)] = message, self.wrong
+        self.wrong = wrong
+
+    def _proposed(self, s: State, node: NodeId, message: Append) -> None:
+        after = Ledger()
+        after.take(s.replica.ledger.rows())
+        after.take(message.rows)
+        self.found(identity.forgets(self.vm_world, s.replica.ledger, message.rows))
+        for row in message.rows.placed:
+            before = s.replica.ledger.placements.get(row.vm.name)
+            if before is not None:
+                self._row(s, before, row, after)
+            else:
+                self.found(identity.adopts(self.vm_world, row, s.group.present))
+
+    def _row(self, s: State, before: Placed, row: Placed, after: Ledger) -> None:
+        name = row.vm.name
+        users = self.vm_world.users
+        if before.on and not row.on and row.vm.uuid not in users.ended:
+            self.found(users.contradicts(name, before.holders, self.world.heap.now))
+        for node in set(before.holders) - set(row.holders):
+            self._may_leave(before, row, node, after)
+        for node in sorted(set(row.holders) - set(before.holders)):
+            self._fits(s, row, node, after)
+
+    def _may_leave(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
+        """Check that a VM is not reassigned while it runs on its old node, or while that node is declared off but still has a
+        valid lease."""
+        name, lag_ms = row.vm.name, self.vm_world.nodes[node].hypervisor.lag_ms
+        runs = self.vm_world.executions.now.get(image_of(before.vm), {}).get(node)
+        proof = accounts.proof(after, node)
+        machine = self.world.machines[node]
+        same = proof is not None and machine.powered and proof.boot == f"boot-{node}-{machine.boot}"
+        if runs is not None and not runs.rogue and not self.vm_world.executions.overtaken(runs, self.world.heap.now, lag_ms):
+            self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
+        daemon = self.world.daemons.get(node)
+        leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))
+        leaving = daemon is not None and daemon.pump.core.state.mode in (Mode.LEAVING, Mode.LEFT)
+        if same and leased and not leaving:
+            self.found(f"{name} is moved from node {node}, which has a lease, by proof {proof}")
+
+    def _fits(self, s: State, row: Placed, node: NodeId, after: Ledger) -> None:
+        options = self.vm_world.options
+        peer = s.group.peers.get(node)
+        if node not in s.group.present or peer is None or peer.disallowed:
+            self.found(f"{row.vm.name} is placed on node {node}, which is not an admitted member")
+        there = [each.vm for each in after.placements.values() if node in each.holders and each.on]
+        if sum(vm.memory_kib for vm in there) > options.memory_of(node):
+            self.found(f"{row.vm.name} is placed on node {node}, which has no memory left for it")
+        if options.vm_limit is not None and len(there) > options.vm_limit:
+            self.found(f"{row.vm.name} is placed on node {node}, which has too many VMs")
+        for group in row.vm.apart:
+            if sum(group in vm.apart for vm in there) > 1:
+                self.found(f"{row.vm.name} is placed on node {node} together with another of group {group}")
+
+    # -- the ledger
+
+    def _opens(self, message: Term) -> None:
+        base = message.base
+        seq = max(base.seq, message.line.seq)
+        opened = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
+        if self.parents.setdefault(opened, base) != base:
+            self.found(f"term {opened} continues {self.parents[opened]} and {base}")
+        if message.whole and self.history.get(base, message.rows) != message.rows:
+            self.found(f"term {opened} says that version {base} has different content than it really has")
+
+    def _equal_versions(self, node: NodeId, daemon: "Daemon") -> None:
+        """Check that ledgers with the same version have the same content on all nodes."""
+        kept = daemon.pump.core.state.replica
+        if self.versions.get(node) == (daemon, kept.version):
+            return
+        self.versions[node] = daemon, kept.version
+        self.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
+        message, why = self.suspect.get(kept.version, (None, ""))
+        if message is not None and all(kept.ledger.placements.get(row.vm.name) == row for row in message.rows.placed):
+            self.found(why)
+        if len(self.world.machines) > FEW and kept.version.index % SELDOM:
+            return
+        rows = kept.ledger.rows()
+        if self.history.setdefault(kept.version, rows) != rows:
+            self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
+
+    def ancestry(self, version: Version) -> Iterator[Version]:
+        """Yield a ledger version and its ancestors. The parent of a version is the version from which its term started."""
+        yield version
+        while (version := replace(version, index=0)) in self.parents:
+            version = self.parents[version]
+            yield version
+
+    def contains(self, later: Version, earlier: Version) -> bool:
+        """Return whether the ledger version `later` equals `earlier` or descends from it."""
+        term = replace(earlier, index=0)
+        return any(each.index >= earlier.index for each in self.ancestry(later) if replace(each, index=0) == term)
+
+    def _disks(self, version: Version) -> list[NodeId]:
+        """Return the nodes whose disks have this ledger version or a descendant of it.
+
+        The result includes disks that lost the version in a rollback. This is safe because the cluster does not trust such a
+        disk, so every majority of trusted disks still contains the version.
+        """
+        kept = {node: machine.memory for node, machine in self.world.machines.items()}
+        return [
+            n for n, m in kept.items() if self.contains(m.version, version) or (m.was.seq and self.contains(m.was, version))
+        ]
+
+    def _kept(self, version: Version, node: NodeId) -> bool:
+        """Return whether the ledger version is stored on nodes with a majority of all votes. The votes may be counted according
+        to the corosync.conf of `node`."""
+        return accounts.durable(self.world, self._disks(version), node)
+
+    def _on_disks(self, s: State, name: VmName) -> bool:
+        """Return whether the VM's row in this node's ledger is stored on a majority of the nodes. A majority from before the
+        nodelist grew is sufficient."""
+        version = _version_of(s, name)
+        return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
+
+    def _stays_committed(self, node: NodeId, s: State) -> None:
+        """Check that a committed ledger version is on a majority of disks, and that all later commits descend from it."""
+        upto = replication.committed(s)
+        if s.replica.open and (node in self.sure or self._kept(replace(s.replica.version, index=0), node)):
+            self.sure.setdefault(node, self.world.heap.now)
+        else:
+            self.sure.pop(node, None)
+        if upto < 0:
+            return
+        if upto == self.top.index and same_term(s.replica.version, self.top):
+            return
+        version = replace(s.replica.version, index=upto)
+        if self.contains(version, self.top):
+            if not self._kept(version, node):
+                self.found(f"node {node} treats version {version} as committed, but only {self._disks(version)} have it")
+            self.top = version
+        elif not self.contains(self.top, version):
+            self.found(f"version {self.top} was committed and is lost: node {node} has committed {version} instead")
+
+
+def _version_of(s: State, name: VmName) -> Version:
+    """Return the ledger version in which the VM's row last changed, according to this node's replica."""
+    return replace(s.replica.version, index=s.replica.changed.get(name, 0))
+
+
+def _differ(mine: Rows, other: Rows) -> str:
+    """Return a short description of the differences between two ledgers."""
+    parts = []
+    for name in ("placed", "known", "proven", "panic"):
+        one, two = getattr(mine, name), getattr(other, name)
+        if one != two:
+            parts.append(f"{name}: {one} / {two}")
+    return "; ".join(parts)

@@ -1,0 +1,119 @@
+"""Checks that VMs are identified by UUID. The checks detect actions on the wrong instance, and recognize unmanaged VMs.
+
+The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
+"""
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.rows import Ledger, Placed, Rows
+from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.machine.instances import Instance, image_of
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.vms import VmWorld
+
+STARTING_MS = 1000
+
+
+def image(ledger: Ledger, name: VmName) -> VmName:
+    """Return the identifier of the VM that has this name in the ledger. The identifier survives renames (see `image_of`)."""
+    row = ledger.placements.get(name)
+    return image_of(row.vm) if row is not None else name
+
+
+def instance_of(vm_world: "VmWorld", node: NodeId, image: VmName) -> Instance | None:
+    """Return a node's instance of a VM."""
+    instances = vm_world.nodes[node].hypervisor.instances.values()
+    return next((instance for instance in instances if image_of(instance.vm) == image), None)
+
+
+def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
+    """Return whether this instance is legitimately missing from the ledger.
+
+    That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
+    An isolated node may know of such a name conflict after the other nodes have resolved it.
+    """
+    instance, ledger = instance_of(vm_world, node, image), vm_world.newest()
+    if instance is None or ledger.row_of(instance.vm) is not None:
+        return False
+    hidden = instance.vm.name in vm_world.nodes[node].hypervisor.hidden
+    daemon = vm_world.world.daemons.get(node)
+    own = daemon.pump.core.state.replica.ledger if daemon is not None else vm_world.world.machines[node].memory.ledger
+    return instance.let_go or hidden or any(instance.vm.name in each.placements for each in (ledger, own))
+
+
+def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
+    """Return a violation if the action affects a VM that has the same name as a VM in the ledger, but another UUID.
+
+    A node is exempt if it has no lease and its stale ledger on disk does not list the name. Such a node cannot tell whether the
+    VM is managed. So the node suspends the instance, and resumes it once the VM turns out to be unmanaged.
+    """
+    if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
+        return None
+    instance, ledger = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest()
+    if instance is None or not instance.vm.is_same(action.uuid) or ledger.row_of(instance.vm) is not None:
+        return None
+    row = ledger.placements.get(action.name)
+    if row is None or isinstance(action, ResumeVm):
+        return None
+    if isinstance(action, SuspendVm) and action.name not in vm_world.world.machines[node].memory.ledger.placements:
+        return None
+    return (
+        f"{type(action).__name__}({action.name}) on node {node} touches {instance.vm.uuid}, and the ledger's is {row.vm.uuid}"
+    )
+
+
+def destroys_a_users(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
+    """Return a violation if a working node destroys a second instance that a user has just started, instead of
+    suspending it."""
+    world, health = vm_world.world, vm_world.world.checker.health
+    if not isinstance(action, StopVm) or not health.works(node) or health.steady_ms() < STARTING_MS:
+        return None
+    instance, row = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest().placements.get(action.name)
+    if instance is None or instance.generation or row is None or row.to or row.node == node:
+        return None
+    where, at = vm_world.users.began.get(action.name, (NodeId(0), 0))
+    if where == node and world.heap.now < at + STARTING_MS and row.node in vm_world.executions.now.get(image_of(row.vm), ()):
+        return f"node {node} destroys {action.name}, which its user has started there {world.heap.now - at} ms ago"
+    return None
+
+
+def adopts(vm_world: "VmWorld", row: Placed, members: Collection[NodeId]) -> str | None:
+    """Return a violation if a VM is adopted too early.
+
+    Its node must not have stored another VM under that name, because the node would take the new VM for foreign. If several
+    members have suspended an instance, only the VM's user can choose.
+    """
+    stored = vm_world.world.machines[row.node].memory.ledger.placements.get(row.vm.name)
+    if stored is not None and not stored.vm.is_same(row.vm.uuid):
+        return f"{row.vm.name} is adopted on node {row.node}, whose disk still has another VM of that name"
+    instances = {node: instance_of(vm_world, node, image_of(row.vm)) for node in members}
+    halted = [node for node, each in instances.items() if each is not None and each.noted and not each.running]
+    if len(halted) > 1 and row.node in halted:
+        return f"{row.vm.name} is adopted on node {row.node}, although it is suspended on nodes {halted}"
+    return None
+
+
+def _asked(vm_world: "VmWorld", name: VmName) -> bool:
+    """Return whether a request to forget this VM is still waiting for its final answer."""
+    answered = {what.request for _, _, what in vm_world.world.told if isinstance(what, Answer) and what.done}
+    return any(vm == name and request not in answered for request, vm in vm_world.users.to_forget.items())
+
+
+def forgets(vm_world: "VmWorld", ledger: Ledger, rows: Rows) -> str | None:
+    """Return a violation if a VM's ledger row is removed without a valid reason.
+
+    The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or was removed with
+    `vm forget`.
+    """
+    renamed = {row.vm.uuid for row in rows.placed}
+    for name in rows.forgotten:
+        row, users = ledger.placements.get(name), vm_world.users
+        if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go:
+            continue
+        if not row.on or users.just_down(name, vm_world.world.heap.now) or _asked(vm_world, name):
+            continue
+        return f"{name} is forgotten, and runs on {sorted(vm_world.executions.now.get(image_of(row.vm), {}))}"
+    return None

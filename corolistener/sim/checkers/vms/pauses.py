@@ -1,0 +1,65 @@
+"""Checks how paused VMs are resumed (safety.md, rule 11).
+
+A VM may be resumed only if the reason for its pause permits that, and a failed resume must be retried with a back-off. The
+checker keeps its own record of hypervisor requests and user actions, and never relies on the state of the core under test.
+"""
+
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.reports import Pause
+from corolistener.core.protocol.actions import ResumeVm, StartVm
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.machine.executions import NEWS_MS
+from corolistener.sim.machine.vm_jobs import name_of
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.vms import VmWorld
+    from corolistener.sim.world.world import World
+
+WINDOW_MS, RESUMES_MOST = 20_000, 9
+"""A VM may be resumed at most RESUMES_MOST times within WINDOW_MS. An exponential back-off from 250 ms results in 7 resumes.
+The limit allows 2 more, because a node also resumes its VMs after it has lost and regained its lease."""
+BUSY_MS = NEWS_MS[2] + 200
+
+
+class Pauses:
+    """Checks the daemon's requests to resume paused VMs."""
+
+    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
+        self.world, self.vm_world = world, vm_world
+        self.resumes: dict[tuple[NodeId, VmName, object], list[int]] = defaultdict(list)
+        self.instance: dict[tuple[NodeId, VmName], object] = {}
+
+    def broken(self, node: NodeId, action: StartVm | ResumeVm) -> str | None:
+        """Return why this action is forbidden, or None."""
+        if not isinstance(action, ResumeVm):
+            return None
+        name, now = name_of(action), self.world.heap.now
+        hypervisor, daemon = self.vm_world.nodes[node].hypervisor, self.world.daemons[node]
+        instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
+        if instance is None:
+            return None
+        told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
+        if not instance.running and instance.pause is Pause.BUSY and now > told:
+            return f"{what}, although a hypervisor job has kept the VM paused for {now - instance.since} ms"
+        rest = self.vm_world.users.paused.get(name)
+        known = rest is not None and rest.sure and (rest.daemon is daemon or instance.labelled)
+        if rest is not None and known and rest.instance is instance and not instance.running:
+            return f"{what}, although the user has suspended the VM"
+        return self._too_often(node, name, daemon, now)
+
+    def _too_often(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
+        """Return a violation if too many resumes in a row were followed by an I/O error. The count is reset when the VM gets a
+        new instance, for example after a crash."""
+        times = self.resumes[node, name, daemon]
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        if self.instance.get((node, name)) is not instance:
+            self.instance[node, name] = instance
+            times.clear()
+        failed = [at for at, each in self.vm_world.nodes[node].hypervisor.stumbles if each == name]
+        times[:] = [at for at in times if at > now - WINDOW_MS] + [now]
+        in_vain = [at for at in failed if at > now - WINDOW_MS]
+        if min(len(times), len(in_vain)) > RESUMES_MOST:
+            return f"ResumeVm({name}) on node {node}: {len(times)} resumes in {WINDOW_MS // 1000} s, despite I/O errors"
+        return None

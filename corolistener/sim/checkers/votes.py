@@ -1,0 +1,124 @@
+"""Checks that the cluster stays safe if corosync reports a quorum to several partitions, or to one without a majority.
+
+The votes are taken from the corosync.conf files on the disks. The checkers compute majorities independently of the core.
+"""
+
+from itertools import combinations
+from typing import TYPE_CHECKING
+
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.corosync import votequorum
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world import accounts
+
+if TYPE_CHECKING:
+    from corolistener.sim.corosync.rings import Ring
+    from corolistener.sim.world.world import Daemon, World
+
+SLACK_MS = 50
+RECOUNTED_MS = 6000
+"""The time within which a running daemon must restore a quorum that was lost only because votequorum miscounted."""
+
+
+class ClaimChecker:
+    """Checks that only nodes in a majority partition act.
+
+    - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
+    - `both`: for each pair of nodes that both act as master, the time at which the overlap began.
+    - `had`: for each node, its daemon and the ring in which that daemon was last quorate.
+    - `stuck`: for each node, the time at which votequorum began to require too many votes. Set only if the node's ring was
+      quorate before.
+    """
+
+    def __init__(self, world: "World") -> None:
+        self.world = world
+        self.most: dict[NodeId, int] = {}
+        self.both: dict[tuple[NodeId, NodeId], int] = {}
+        self.had: dict[NodeId, tuple[Daemon, Ring]] = {}
+        self.stuck: dict[NodeId, int] = {}
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        """Return the first violation, or None."""
+        return self._small_claim(able) or self._two_masters(able) or self._lost_count()
+
+    def costs_quorum(self, machine: Machine) -> str | None:
+        """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
+        world, health, corosync = self.world, self.world.checker.health, self.world.totem.nodes.get(machine.id)
+        if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
+            return None
+        if world.options.two_node or world.options.quorum.device:
+            return None
+        first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
+        votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
+        here, every = sum(votes.get(node, 0) for node in corosync.ring.nodes), sum(votes.values())
+        if first and 2 * here <= every:
+            return f"node {machine.id} installs a file in which its ring has {here} of {every} votes"
+        return None
+
+    def _lost_count(self) -> str | None:
+        """Check that a daemon restores a quorum that was lost only because votequorum miscounted.
+
+        votequorum miscounts if announcements of expected votes race during a reload. The rule applies to daemons that were
+        quorate before and are still in the same ring.
+        """
+        now, totem = self.world.heap.now, self.world.totem
+        for node, daemon in self.world.daemons.items():
+            corosync = totem.nodes.get(node)
+            if (
+                corosync is None
+                or not daemon.connected
+                or not daemon.responsive
+                or daemon.asked
+                or not totem.lives(corosync.ring)
+            ):
+                self.had.pop(node, None)
+                wrong = False
+            elif totem.quorate(node):
+                self.had[node] = daemon, corosync.ring
+                wrong = False
+            else:
+                wrong = self.had.get(node) == (daemon, corosync.ring) and _miscounted(corosync.ring.votes, node)
+            if not wrong:
+                self.stuck.pop(node, None)
+            elif now > self.stuck.setdefault(node, now) + RECOUNTED_MS:
+                return f"node {node} has had no quorum since {self.stuck[node]} ms, only because votequorum miscounted"
+        return None
+
+    def _small_claim(self, able: dict[NodeId, State]) -> str | None:
+        """Check that a node's lease is not renewed without a majority of all votes, even if corosync reports a quorum.
+
+        Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
+        count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
+        """
+        now, every = self.world.heap.now, accounts.voters(self.world)
+        for node, daemon in self.world.daemons.items():
+            if self.world.machines[node].suspended or self.world.options.two_node or accounts.in_most(self.world, node, every):
+                self.most[node] = now
+            lease_ms = daemon.pump.core.state.lease.duration_ms
+            ends = daemon.pump.core.state.lease.ends
+            if node in self.world.totem.strangers and daemon.pump.core.state.role.acting and daemon.connected:
+                return f"node {node} acts as master, although its corosync belongs to another cluster"
+            until = self.world.time_of(node, ends) if ends is not None else now
+            if until > max(now, self.most.get(node, 0) + lease_ms + SLACK_MS):
+                return f"node {node} lost its majority at {self.most.get(node, 0)} ms, but still has a lease until {until} ms"
+        return None
+
+    def _two_masters(self, able: dict[NodeId, State]) -> str | None:
+        """Check that two nodes act as master at the same time only briefly. The limit is grace_ms plus the longer lease."""
+        now, timing = self.world.heap.now, self.world.options.timing
+        acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
+        pairs = set(combinations(acting, 2))
+        self.both = {pair: self.both.get(pair, now) for pair in sorted(pairs)}
+        for pair, since in self.both.items():
+            longest = max(timing.lease_ms, *(able[node].lease.duration_ms for node in pair))
+            if now > since + longest + timing.grace_ms:
+                return f"nodes {pair[0]} and {pair[1]} have both been master since {since} ms"
+        return None
+
+
+def _miscounted(votes: votequorum.Members, node: NodeId) -> bool:
+    """Return whether a simple majority of the expected votes is present, but votequorum requires more."""
+    there = votequorum.total(votes)
+    fair = votequorum.half(max(votes[node].expected, there))
+    return not votes[node].waits and fair <= there and fair < votequorum.needed(votes, node)

@@ -1,0 +1,1 @@
+"""A virtual corosync: rings, message order, votes and the quorum device."""

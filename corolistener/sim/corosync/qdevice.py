@@ -1,0 +1,105 @@
+"""A virtual quorum device (corosync-qdevice and its arbiter): it votes for at most one ring at a time."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from corolistener.ids import NodeId
+from corolistener.sim.corosync.votequorum import total
+from corolistener.sim.heap import Chance, Heap
+
+if TYPE_CHECKING:
+    from corolistener.sim.corosync.rings import Ring
+    from corolistener.sim.corosync.totem import Totem
+
+LOOK_MS = (1500, 500, 3000)
+HANDOVER_MS = (800, 200, 3000)
+
+
+class Arbiter:
+    """The arbiter of the quorum device, which decides which ring gets the device's vote.
+
+    - `holder`: the ring that has the vote, or None.
+    - `works`: True if the arbiter is reachable.
+    - `tell`: a callback that notifies a node when the votes of its ring have changed.
+
+    A ring is notified that it has lost the vote before another ring gets the vote. A broken ring needs no notification, because
+    it delivers no more messages.
+    """
+
+    def __init__(self, totem: "Totem", heap: Heap, chance: Chance, tell: Callable[[NodeId], None]) -> None:
+        self.totem, self.heap, self.chance, self.tell = totem, heap, chance, tell
+        self.holder: Ring | None = None
+        self.works = True
+        self._free_at = 0
+
+    def formed(self, ring: "Ring", former: "list[Ring]") -> None:
+        """Handle a new ring, formed from nodes of the `former` rings.
+
+        The new ring gets the device's vote at once if one of the `former` rings had the vote, or if the vote is free.
+        """
+        if self.works and (self.holder in former or self._holder() is None) and self.heap.now >= self._free_at:
+            self._grant(ring)
+        self.heap.after(self.chance.vary(*LOOK_MS), self.look)
+
+    def look(self) -> None:
+        """Give the device's vote to a ring that would be quorate with that vote. Do nothing if the holder is quorate."""
+        if not self.works or self.heap.now < self._free_at:
+            return
+        rings = {id(each.ring): each.ring for each in self.totem.nodes.values() if self.totem.lives(each.ring)}
+        better = [ring for ring in rings.values() if self._quorate_with(ring)]
+        holder = self._holder()
+        if not better or (holder is not None and self._quorate_with(holder)):
+            return
+        best = min(better, key=lambda ring: (-total(ring.votes), ring.id))
+        if holder is None:
+            self._grant(best)
+            self._news(best)
+        else:
+            self.move(best)
+
+    def move(self, ring: "Ring") -> None:
+        """Take the device's vote from the ring that holds it, and give the vote to `ring` after a delay."""
+        if ring is not self.holder:
+            self.take()
+            self._free_at = self.heap.now + self.chance.vary(*HANDOVER_MS)
+            self.heap.at(self._free_at, partial(self._hand_over, ring))
+
+    def _hand_over(self, ring: "Ring") -> None:
+        if self.works and self._holder() is None and self.totem.lives(ring):
+            self._grant(ring)
+            self._news(ring)
+        else:
+            self.look()
+
+    def take(self) -> None:
+        """Take the quorum device's vote away from the ring that has it."""
+        holder, self.holder = self.holder, None
+        if holder is not None:
+            for each in holder.votes.values():
+                each.casts = False
+            self._news(holder)
+
+    def work(self, works: bool) -> None:
+        """Make the arbiter reachable or unreachable."""
+        self.works = works
+        self.look() if works else self.take()
+
+    def _grant(self, ring: "Ring") -> None:
+        self.holder = ring
+        for each in ring.votes.values():
+            each.casts = each.file.device > 0
+
+    def _news(self, ring: "Ring") -> None:
+        for node in ring.votes:
+            self.tell(node)
+
+    def _holder(self) -> "Ring | None":
+        """Return the ring that has the device's vote. A broken ring may recover, so it keeps the vote until its last node has
+        left."""
+        there = self.holder is not None and any(each.ring is self.holder for each in self.totem.nodes.values())
+        return self.holder if there else None
+
+    def _quorate_with(self, ring: "Ring") -> bool:
+        each = ring.votes.values()
+        return sum(node.own for node in each) + max(node.file.device for node in each) >= max(node.quorum for node in each)

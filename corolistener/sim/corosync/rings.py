@@ -1,0 +1,76 @@
+"""Tracks the ordered messages of one ring, and how many of these messages each node has received."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import lru_cache
+
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.events import BadMessage, Delivered, Departure, GroupChanged
+from corolistener.core.protocol.messages import Message
+from corolistener.engine.transport import Piece, heard
+from corolistener.ids import NodeId
+from corolistener.sim.corosync.votequorum import Counting
+from corolistener.wire import ring as wire
+from corolistener.wire.parts import Part
+
+Process = tuple[NodeId, int]
+"""A process in the group: node and pid."""
+
+
+def group_news(
+    group: Iterable[Process], joined: tuple[NodeId, ...], left: tuple[tuple[NodeId, Departure], ...]
+) -> GroupChanged:
+    """Return the CPG event for a membership change. `group` lists the processes in the group after the change."""
+    return GroupChanged(tuple(sorted({node for node, _ in group})), joined, left, tuple(sorted(group)))
+
+
+@lru_cache(maxsize=256)
+def decoded(data: bytes, sender: NodeId) -> Message | Part:
+    """The id of the process that sent the message, or that joined or left the group."""
+    return wire.decode(data, sender)
+
+
+@dataclass(slots=True)
+class Item:
+    """One entry in a ring's totally ordered stream: a message, or a daemon's join or leave."""
+
+    node: NodeId
+    data: bytes | None = None
+    reason: Departure | None = None
+    life: int = 0
+    pid: int = 0
+    """The id of the process that sent the message, joined or left."""
+    decoded: Delivered | BadMessage | Piece | None = None
+
+    def read(self) -> Delivered | BadMessage | Piece:
+        """Decode the message, once for all receivers. They can share the result, because it is immutable."""
+        assert self.data is not None
+        if self.decoded is None:
+            self.decoded = heard(self.node, self.data, self.pid)
+        return self.decoded
+
+
+@dataclass(slots=True, eq=False)
+class Ring:
+    """One ring and its totally ordered items (messages, joins and leaves).
+
+    - `done`: the number of items that each node has received.
+    - `limit`: None while the ring is intact. In a broken ring, the total number of items that each node will receive.
+    - `votes`: the votequorum state of each node.
+    """
+
+    id: RingId
+    nodes: tuple[NodeId, ...]
+    log: list[Item] = field(default_factory=list)
+    done: dict[NodeId, int] = field(default_factory=dict)
+    limit: dict[NodeId, int] | None = None
+    votes: dict[NodeId, Counting] = field(default_factory=dict)
+    held: bool = False
+    """True if the ring is stalled: it delivers no messages, but its membership is unchanged."""
+    lost: int | None = None
+    """The position in `log` of a packet that exceeds the path MTU, or None. That packet blocks all later messages."""
+
+    @property
+    def carried(self) -> int:
+        """Return the position in `log` up to which messages can currently be delivered."""
+        return min(self.done.values()) if self.held else len(self.log) if self.lost is None else self.lost

@@ -1,0 +1,492 @@
+"""A virtual corosync with rings, agreed order, CPG and quorum. It follows behaviour/corosync-3.md and exec/cpg.c.
+
+- All members of a ring receive messages in the same order. If a ring splits, its last messages may reach only the sender's
+  partition.
+- When a ring forms, the client first receives all leave events, then each join event, and finally the totem callback.
+- Quorum events use a separate file descriptor, so they can arrive before or after the group events.
+- A new ring's sequence number is 4 higher than the highest that its nodes have seen.
+- Messages sent while a ring is broken are delivered in the next ring.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.events import CorosyncConfigVersion, Departure, QuorumChanged, RingChanged
+from corolistener.engine.transport import Heard
+from corolistener.ids import NodeId
+from corolistener.sim.corosync import votequorum
+from corolistener.sim.corosync.process import Corosync
+from corolistener.sim.corosync.qdevice import Arbiter
+from corolistener.sim.corosync.rings import Item, Process, Ring, group_news
+from corolistener.sim.corosync.votequorum import Counting, FileRead
+from corolistener.sim.heap import Chance, Heap
+from corolistener.wire.ring import MAGIC
+
+LOSS_MS = (3630, 2200, 4200)
+MERGE_MS = (150, 50, 600)
+LEAVE_MS = (60, 40, 90)
+STIR_MS = (3000, 500, 7000)
+LAG_MS = (1, 1, 3)
+QUORUM_LAG_MS = (1, 0, 40)
+UNSENT_MOST = 40
+CROSSING = 0.3
+DISTURBED = (1, 0, 9)
+"""A range of random numbers that models how a node outside a ring disrupts the ring's formation. If a member can reach such a
+node, the ring forms only if the drawn number is 0. Measured with corosync 3.1.7: two nodes had a ring for only 2 of 45 s while
+a third node sent join requests to one of them every 1.2 s."""
+SAMPLE = "debian"
+"""The cluster name in the sample corosync.conf that Linux distributions install."""
+PACKED = 180
+"""Bytes that corosync adds to each message in a packet."""
+
+Tell = Callable[[NodeId, list[Heard]], None]
+
+
+class Totem:
+    """The corosync processes of all nodes, and the network between them. `deaf` holds the pairs of nodes whose link is blocked.
+    The two nodes of a pair are never in the same ring. If a third node can reach both, their rings are unstable."""
+
+    def __init__(self, heap: Heap, chance: Chance, tell: Tell, refused: Callable[[NodeId], None]) -> None:
+        self.heap, self.chance, self.tell, self.refused = heap, chance, tell, refused
+        self.nodes: dict[NodeId, Corosync] = {}
+        self.parts: dict[NodeId, int] = {}  # the number of the network partition that each node is in
+        self.deaf: set[frozenset[NodeId]] = set()
+        self._restless = 0
+        self.sequence: dict[NodeId, int] = {}
+        self.narrow: dict[NodeId, int] = {}
+        """For each node, the real maximum packet size of its network paths in bytes. A node has an entry only while corosync
+        assumes a larger size."""
+        self.clean: set[NodeId] = set()
+        self.quorum_first = False
+        self.late: dict[NodeId, int] = {}
+        """For each node, the delay in ms with which corosync will tell the group about the next disconnect of the daemon."""
+        self.arbiter = Arbiter(self, heap, chance, self._recounted)
+        self.strangers: set[NodeId] = set()
+        """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
+        self.crossing = False
+        """If True, the nodes' announcements of expected votes race the next time that they reload differing corosync.conf
+        files."""
+
+    # Node and network changes
+
+    def start(self, node: NodeId, file: FileRead) -> None:
+        """Start corosync. At first the node is alone in its ring."""
+        seq = self.sequence[node] = self.sequence.get(node, 0) + 4
+        votes = Counting.begin(node, file)
+        self.nodes[node] = Corosync(Ring(RingId(seq, node), (node,), done={node: 0}, votes={node: votes}), votes)
+        self.clean.discard(node)
+        self.reconsider()
+
+    def stop(self, node: NodeId, clean: bool) -> None:
+        """Stop corosync on this node. The other nodes detect a clean stop at once, without a timeout."""
+        if self.nodes.pop(node, None) is not None:
+            if clean:
+                self.clean.add(node)
+            self.reconsider()
+
+    def freeze(self, node: NodeId, frozen: bool) -> None:
+        """Freeze or unfreeze corosync on this node."""
+        if node in self.nodes:
+            self.nodes[node].frozen = frozen
+            self.reconsider()
+
+    def cut(self, parts: Iterable[Iterable[NodeId]]) -> None:
+        """Split the network into the given partitions. Nodes that are not listed are in partition 0."""
+        self.parts = {node: number for number, part in enumerate(parts, 1) for node in part}
+        self.reconsider()
+
+    def hush(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
+        """Block the link between the nodes of each pair, which makes the rings unstable. If `pairs` is empty, unblock all
+        links."""
+        self.deaf = {frozenset(pair) for pair in pairs}
+        self._restless += 1
+        self._stir(self._restless)
+
+    def _stir(self, turn: int) -> None:
+        """Regroup the nodes into different rings. Repeat this as long as any link between two nodes is blocked."""
+        if turn == self._restless:
+            self.reconsider()
+            if self.deaf:
+                self._restless = turn + 1
+                self.heap.after(self.chance.vary(*STIR_MS), lambda: self._stir(turn + 1))
+
+    def hold(self, ring: Ring) -> None:
+        """Stall the ring, so that it delivers no messages."""
+        ring.held = True
+
+    def release(self, ring: Ring) -> None:
+        """Resume message delivery on a stalled ring, if it still exists."""
+        ring.held = False
+        self._go_on(ring)
+
+    def widen(self, node: NodeId) -> None:
+        """Let corosync discover the real MTU of this node's paths."""
+        self.narrow.pop(node, None)
+        if node in self.nodes and (ring := self.nodes[node].ring).lost is not None and not self.narrow:
+            ring.lost = None
+            self._go_on(ring)
+
+    def mend(self) -> None:
+        """Clear all transport faults: let corosync discover the MTU of all paths, and resume all stalled rings."""
+        for node in list(self.narrow):
+            self.widen(node)
+        for corosync in self.nodes.values():
+            if corosync.ring.held:
+                self.release(corosync.ring)
+
+    def _go_on(self, ring: Ring) -> None:
+        if ring.limit is None:
+            for node in ring.nodes:
+                for _ in range(len(ring.log) - ring.done[node]):
+                    self._schedule(ring, node)
+
+    def hears(self, node: NodeId, other: NodeId) -> bool:
+        if (node in self.strangers) is not (other in self.strangers):
+            return False
+        return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
+
+    def reconsider(self) -> None:
+        """Update the rings after a node or network change: break rings that lost a member, and schedule new rings."""
+        components = self._components()
+        of = {node: component for component in components for node in component}
+        for ring in self._rings_of(self.nodes):
+            whole = all(node in of and of[node] == of[ring.nodes[0]] and self._in(node, ring) for node in ring.nodes)
+            if whole and ring.limit is not None:
+                self._mend(ring)
+            elif not whole and ring.limit is None:
+                self._break(ring, of)
+        for component in components:
+            self._form_later(component)
+
+    def _form_later(self, component: frozenset[NodeId]) -> None:
+        """Schedule a new ring for these nodes if they have lost a member or are in different rings."""
+        inside = self._rings_of(component)
+        gone = {node for ring in inside for node in ring.nodes} - component
+        if gone or len(inside) > 1:
+            delay = LEAVE_MS if gone and gone <= self.clean else LOSS_MS if gone else MERGE_MS
+            self.heap.after(self.chance.vary(*delay), partial(self._form, component))
+
+    def _rings_of(self, nodes: Iterable[NodeId]) -> list[Ring]:
+        """Return the current rings of these nodes, without duplicates."""
+        return list(dict.fromkeys(self.nodes[node].ring for node in nodes))
+
+    def _in(self, node: NodeId, ring: Ring) -> bool:
+        return node in self.nodes and self.nodes[node].ring is ring
+
+    def _components(self) -> list[frozenset[NodeId]]:
+        """Split the nodes into fully connected sets that can form rings. With blocked links, the split varies over time."""
+        awake = sorted(node for node, corosync in self.nodes.items() if not corosync.frozen)
+        first = self._restless % len(awake) if self.deaf and awake else 0
+        found: list[set[NodeId]] = []
+        for node in awake[first:] + awake[:first]:
+            for component in found:
+                if all(self.hears(node, other) for other in component):
+                    component.add(node)
+                    break
+            else:
+                found.append({node})
+        return [frozenset(component) for component in found]
+
+    def _disturbed(self, component: frozenset[NodeId]) -> bool:
+        """Return whether a node in this set can reach a node outside it. Always False for a single node, because its ring forms
+        at once."""
+        if len(component) == 1:
+            return False
+        outside = [node for node, corosync in self.nodes.items() if node not in component and not corosync.frozen]
+        return any(self.hears(node, other) for node in component for other in outside)
+
+    def _break(self, ring: Ring, of: dict[NodeId, frozenset[NodeId]]) -> None:
+        """Choose how many of the messages in flight each partition still receives. The number is the same for all its nodes."""
+        limits: dict[frozenset[NodeId], int] = {}
+        ring.limit = {}
+        for node in ring.nodes:
+            side = of.get(node, frozenset((node,)))
+            if side not in limits:
+                least = max(ring.done[other] for other in ring.nodes if other in side)
+                limits[side] = self.chance.vary(len(ring.log), least, len(ring.log))
+            ring.limit[node] = limits[side]
+
+    def _mend(self, ring: Ring) -> None:
+        """Restore a broken ring if the network has recovered before any node left the ring."""
+        ring.limit = None
+        self._go_on(ring)
+        for node in ring.nodes:
+            self._flush(node)
+
+    # Forming a ring
+
+    def _form(self, component: frozenset[NodeId]) -> None:
+        if component not in self._components() or (self._disturbed(component) and self.chance.vary(*DISTURBED)):
+            return
+        former = self._rings_of(component)
+        if len(former) == 1 and set(former[0].nodes) == component:
+            return
+        newest = max(self.nodes[node].file.version for node in component)
+        stale = [n for n in sorted(component) if self.nodes[n].alone and self.nodes[n].file.version < newest]
+        if stale and len(component) > 1:
+            for node in stale:
+                self.stop(node, clean=True)
+                self.refused(node)
+            return
+        self._install(component, former)
+
+    def _install(self, component: frozenset[NodeId], former: list[Ring]) -> None:
+        """Move these nodes from their `former` rings into one new ring."""
+        nodes = tuple(sorted(component))
+        seq = max(self.sequence[node] for node in nodes) + 4
+        ring = Ring(RingId(seq, nodes[0]), nodes, done=dict.fromkeys(nodes, 0))
+        sides = self._close(former, nodes)
+        everybody = sorted({each for side in sides for each in self.nodes[side[0]].processes if each[0] in side})
+        gone = {node for old in former for node in old.nodes} - component
+        ring.votes = {node: self.nodes[node].votes for node in nodes}
+        for each in ring.votes.values():
+            each.casts = False
+        self.arbiter.formed(ring, former)
+        votequorum.joined(ring.votes, bool(gone) and gone <= self.clean)
+        for side in sides:
+            for node in side:
+                self._enter(node, ring, set(side), everybody)
+        for node in nodes:
+            self._flush(node)
+        self.heap.after(votequorum.WINDOW_MS, partial(self._stand_alone, ring))
+
+    def _close(self, former: list[Ring], nodes: tuple[NodeId, ...]) -> list[list[NodeId]]:
+        """End the `former` rings and deliver their last messages. Returns `nodes`, grouped by their former ring."""
+        for old in former:
+            if old.limit is None:
+                old.limit = dict.fromkeys(old.nodes, len(old.log))
+        sides = [[n for n in nodes if self.nodes[n].ring is old] for old in former]
+        for old, side in zip(former, sides, strict=True):
+            self._recover(old, side)
+        return sides
+
+    def _recover(self, ring: Ring, side: list[NodeId]) -> None:
+        """Deliver an old ring's remaining messages to the partition `side`, including all messages that its nodes have sent."""
+        assert ring.limit is not None
+        upto = max(*(ring.done[node] for node in side), *(ring.limit[node] for node in side))
+        for node in side:
+            for index in range(ring.done[node], len(ring.log)):
+                if index < upto or ring.log[index].node in side:
+                    self._apply(node, ring.log[index])
+
+    def _enter(self, node: NodeId, ring: Ring, side: set[NodeId], everybody: list[Process]) -> None:
+        corosync = self.nodes[node]
+        corosync.batch = None
+        corosync.ring = ring
+        corosync.alone = corosync.alone and len(ring.nodes) == 1
+        self.sequence[node] = ring.id.seq
+        events: list[Heard] = []
+        left = sorted(each for each in corosync.processes if each[0] not in side)
+        members = corosync.processes - set(left)
+        if left:
+            events.append(group_news(members, (), tuple((n, Departure.NODEDOWN) for n, _ in left)))
+        for other in everybody:
+            if other not in members:
+                members |= {other}
+                events.append(group_news(members, (other[0],), ()))
+        corosync.processes = members
+        events.append(RingChanged(ring.id, ring.nodes))
+        if self.quorum_first or self.chance.happens(0.3):
+            self._tell_quorum(node, 0)
+        else:
+            self._tell_quorum(node, self.chance.vary(*QUORUM_LAG_MS))
+        if corosync.joined:
+            self._later(node, events, self.chance.vary(*LAG_MS))
+
+    # Messages
+
+    def connect(self, node: NodeId, pid: int) -> None:
+        """Connect a daemon to its corosync, and join it to the CPG group."""
+        self.nodes[node].told, self.nodes[node].pid = None, pid
+        self._tell_quorum(node, 0)
+        self._put(node, Item(node, life=self.nodes[node].life, pid=pid))
+
+    def other(self, item: Item) -> None:
+        """Inject a join, a leave or a message into the group on behalf of a process other than the daemon."""
+        if item.node in self.nodes:
+            self._put(item.node, item)
+
+    def disconnect(self, node: NodeId, reason: Departure) -> None:
+        """Handle a daemon's disconnect from its corosync."""
+        corosync = self.nodes.get(node)
+        if corosync is None:
+            return
+        corosync.joined = False
+        corosync.life += 1
+        corosync.told = None
+        gone = Item(node, reason=reason, pid=corosync.pid)
+        self.heap.after(self.late.pop(node), partial(self.other, gone)) if node in self.late else self._put(node, gone)
+
+    def say(self, node: NodeId, data: bytes) -> bool:
+        """Send a message to the group. Returns False if corosync is not accepting messages."""
+        corosync = self.nodes.get(node)
+        if corosync is None:
+            return True
+        if len(corosync.outbox) >= UNSENT_MOST or (corosync.outbox and self.chance.happens(0.2)):
+            return False
+        self._put(node, Item(node, data, pid=corosync.pid))
+        return True
+
+    def _put(self, node: NodeId, item: Item) -> None:
+        corosync = self.nodes[node]
+        if corosync.ring.limit is not None or corosync.frozen:
+            corosync.outbox.append(item)
+            return
+        corosync.ring.log.append(item)
+        if node in self.narrow and corosync.ring.lost is None and self._packet(node, corosync.ring) > self.narrow[node]:
+            corosync.ring.lost = len(corosync.ring.log) - 1
+        for other in corosync.ring.nodes:
+            self._schedule(corosync.ring, other)
+
+    def _packet(self, node: NodeId, ring: Ring) -> int:
+        """Return the size of the packet into which corosync packs all messages that a node's daemon has in flight.
+
+        Messages of other programs are not counted, because the daemon cannot take their size into account.
+        """
+        process = node, self.nodes[node].pid
+        own = [item.data for item in ring.log[ring.done[node] :] if (item.node, item.pid) == process and item.data is not None]
+        return sum(len(data) + PACKED for data in own if data.startswith(MAGIC))
+
+    def _flush(self, node: NodeId) -> None:
+        if node not in self.nodes:
+            return
+        waiting, self.nodes[node].outbox = self.nodes[node].outbox, deque()
+        for item in waiting:
+            self._put(node, item)
+
+    def _schedule(self, ring: Ring, node: NodeId) -> None:
+        corosync = self.nodes.get(node)
+        if corosync is not None:
+            due = max(corosync.deliver_due, corosync.news_due, self.heap.now + self.chance.vary(*LAG_MS))
+            if corosync.batch is not None and due == corosync.deliver_due:
+                corosync.batch.append(None)
+                return
+            corosync.batch, corosync.deliver_due = [None], due
+            self.heap.at(due, partial(self._deliver, ring, node, corosync.batch))
+
+    def _deliver(self, ring: Ring, node: NodeId, batch: list[None]) -> None:
+        """Deliver all messages, joins and leaves that are due at the same time in one call, as the real corosync does."""
+        corosync = self.nodes.get(node)
+        if corosync is None:
+            return
+        if corosync.batch is batch:
+            corosync.batch = None
+        if corosync.ring is not ring or corosync.frozen:
+            return
+        first, upto = ring.done[node], ring.carried if ring.limit is None else ring.limit[node]
+        events: list[Heard] = []
+        for item in ring.log[first : min(first + len(batch), upto)]:
+            events += self._taken(node, item)
+        if events:
+            self._later(node, events, 0)
+
+    def _apply(self, node: NodeId, item: Item) -> None:
+        """Deliver one message, join event or leave event to a node's corosync and to its client."""
+        if events := self._taken(node, item):
+            self._later(node, events, 0)
+
+    def _taken(self, node: NodeId, item: Item) -> list[Heard]:
+        """Deliver one message, join event or leave event to a node's corosync. Returns the events for corosync's client."""
+        corosync = self.nodes[node]
+        corosync.ring.done[node] += 1
+        events: list[Heard] = []
+        if item.data is not None:
+            events = [item.read()]
+        elif item.reason is None:
+            corosync.processes.add((item.node, item.pid))
+            events = [group_news(corosync.processes, (item.node,), ())]
+            if item.node == node and item.life == corosync.life:
+                corosync.joined = True
+                events.append(RingChanged(corosync.ring.id, corosync.ring.nodes))
+        elif (item.node, item.pid) in corosync.processes:
+            corosync.processes.discard((item.node, item.pid))
+            events = [group_news(corosync.processes, (), ((item.node, item.reason),))]
+        return events if corosync.joined else []
+
+    def _later(self, node: NodeId, events: list[Heard], lag: int) -> None:
+        """Send events to the client after `lag` ms. CPG events keep their order."""
+        corosync = self.nodes[node]
+        corosync.news_due = max(corosync.news_due, self.heap.now + lag)
+        if not corosync.news and corosync.news_due == self.heap.now:
+            self.tell(node, events)
+            return
+        life = corosync.life
+
+        def tell() -> None:
+            corosync.news -= 1
+            if self.nodes.get(node) is corosync and corosync.life == life:
+                self.tell(node, events)
+
+        corosync.news += 1
+        self.heap.at(corosync.news_due, tell)
+
+    # Quorum
+
+    def quorate(self, node: NodeId) -> bool:
+        return votequorum.quorate(self.nodes[node].ring.votes, node)
+
+    def _recounted(self, node: NodeId) -> None:
+        if node in self.nodes:
+            self._tell_quorum(node, 0)
+
+    def _stand_alone(self, ring: Ring) -> None:
+        """Lower the expected votes to the ring's total votes. Called when last_man_standing_window has passed in a new ring."""
+        if self.lives(ring) and votequorum.stands_alone(ring.votes):
+            for node in ring.votes:
+                self._recounted(node)
+
+    def lives(self, ring: Ring) -> bool:
+        """Return whether the ring is intact and none of its nodes has left."""
+        nodes = self.nodes
+        return ring.limit is None and all(node in nodes and nodes[node].ring is ring for node in ring.nodes)
+
+    def expect(self, node: NodeId, votes: int) -> bool:
+        """Set the expected votes of this node's ring (`corosync-quorumtool -e`). Returns False if votequorum refuses."""
+        ring = self.nodes[node].ring if node in self.nodes else None
+        if ring is None or not self.lives(ring) or not votequorum.told(ring.votes, votes):
+            return False
+        for other in ring.votes:
+            self._tell_quorum(other, 1)
+        return True
+
+    def _tell_quorum(self, node: NodeId, lag: int) -> None:
+        corosync, life = self.nodes[node], self.nodes[node].life
+
+        def tell(votes: bool) -> None:
+            if self.nodes.get(node) is not corosync or corosync.life != life:
+                return
+            if votes:
+                counted = votequorum.counted(corosync.ring.votes, node)
+                if counted != corosync.told:
+                    corosync.told = counted
+                    self.tell(node, [counted])
+            else:
+                self.tell(node, [QuorumChanged(corosync.ring.id, self.quorate(node))])
+
+        if lag:
+            self.heap.after(lag, lambda: tell(False))
+        else:
+            tell(False)
+        self.heap.after(lag + self.chance.vary(3, 1, 20), lambda: tell(True))
+
+    def reload(self, node: NodeId, read: Callable[[NodeId], FileRead]) -> None:
+        """Reload corosync.conf on all nodes of the ring. If the files differ, the announcements of expected votes can race."""
+        ring = self.nodes[node].ring
+        votes = {other: each for other, each in ring.votes.items() if self._in(other, ring)}
+        files = {other: read(other)._replace(cluster=each.file.cluster) for other, each in votes.items()}
+        differ = votequorum.disagree(votes, files)
+        crossing = differ and (self.crossing or self.chance.happens(CROSSING))
+        self.crossing = self.crossing and not crossing
+        votequorum.reread(votes, files, crossing)
+        for other in votes:
+            self._tell_quorum(other, 1)
+            self.tell(other, [self.runs(other)])
+
+    def runs(self, node: NodeId) -> CorosyncConfigVersion:
+        """Return the version, cluster name and addresses that this node's corosync reports."""
+        file = self.nodes[node].file
+        return CorosyncConfigVersion(
+            file.version, file.cluster, node, (f"172.31.224.{node}",) if node not in self.strangers else ("127.0.0.1",)
+        )

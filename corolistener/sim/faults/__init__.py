@@ -1,0 +1,1 @@
+"""What can go wrong in a simulated cluster, by topic. `registry` lists all faults and conditions."""

@@ -1,0 +1,80 @@
+"""Conditions that can trigger a fault. Each function tests one condition, and returns a matching node or None.
+
+A message "on the wire" has been sent, but corosync has not delivered it to any node yet, including the sender.
+"""
+
+from corolistener.core.protocol.actions import InstallConfig
+from corolistener.core.protocol.messages import Committed, Message, Offer, Stored, Verdict
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.world.world import Predicate, World
+
+LEASE_ENDING_MS = 400
+
+
+def _states(world: World) -> dict[NodeId, State]:
+    return {node: daemon.pump.core.state for node, daemon in world.daemons.items() if daemon.responsive}
+
+
+def acting(world: World) -> NodeId | None:
+    """Return the node that acts as master. If several nodes do, return the lowest node id."""
+    return min((node for node, s in _states(world).items() if s.role.acting), default=None)
+
+
+def _on_the_wire(kind: type[Message]) -> Predicate:
+    def sender(world: World) -> NodeId | None:
+        when, node = world.sent.get(kind, (-1, NodeId(0)))
+        return node if when == world.heap.now else None
+
+    return sender
+
+
+def _round_open(world: World) -> NodeId | None:
+    return min((node for node, s in _states(world).items() if s.group.open), default=None)
+
+
+def _no_service_yet(world: World) -> NodeId | None:
+    node = acting(world)
+    return node if node is not None and not world.machines[node].service else None
+
+
+def _service_starting(world: World) -> NodeId | None:
+    starting = (node for node, s in _states(world).items() if s.duties.service.ticket is not None and s.duties.service.toward)
+    return min(starting, default=None)
+
+
+def _service_stopping(world: World) -> NodeId | None:
+    stopping = (n for n, s in _states(world).items() if s.duties.service.ticket is not None and not s.duties.service.toward)
+    return min(stopping, default=None)
+
+
+def _lease_ending(world: World) -> NodeId | None:
+    for node, s in sorted(_states(world).items()):
+        if s.role.acting and s.lease.ends is not None and 0 < s.lease.ends - world.clock(node) <= LEASE_ENDING_MS:
+            return node
+    return None
+
+
+def _installing(world: World) -> NodeId | None:
+    """Return a node that is installing a new corosync.conf as part of a configuration transaction."""
+    for node, daemon in sorted(world.daemons.items()):
+        lane = daemon.pump.lanes.get("config")
+        if daemon.responsive and lane is not None and isinstance(lane.running, InstallConfig):
+            return node
+    return None
+
+
+CONDITIONS: dict[str, Predicate] = {
+    "acting": acting,
+    "commit-on-the-wire": _on_the_wire(Committed),
+    "installing": _installing,
+    "lease-ending": _lease_ending,
+    "no-service-yet": _no_service_yet,
+    "offer-on-the-wire": _on_the_wire(Offer),
+    "round-open": _round_open,
+    "service-starting": _service_starting,
+    "service-stopping": _service_stopping,
+    "stored-on-the-wire": _on_the_wire(Stored),
+    "verdict-on-the-wire": _on_the_wire(Verdict),
+}
+"""Maps the name of each condition to its predicate. In scenario files and random runs, this name follows the word `when`."""

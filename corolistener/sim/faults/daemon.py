@@ -1,0 +1,247 @@
+"""Faults that affect a node's daemon: restarts, shutdowns, changed settings, and missing information from the hypervisor.
+
+In a simulation without VMs, these faults affect only the daemon or do nothing.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from random import Random
+from typing import TYPE_CHECKING
+
+from corolistener.core.protocol.events import Delivered, Departure, GroupChanged
+from corolistener.core.protocol.messages import Message
+from corolistener.errors import InvariantViolation
+from corolistener.ids import NodeId
+from corolistener.sim.faults.fault import Drawn, Fault, Undo
+from corolistener.sim.world.settings import USUAL
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.world import Daemon, World
+
+ASK_MS = 1000
+
+
+class Poison(Delivered):
+    """A message that raises an exception in every core that processes it."""
+
+    def __init__(self) -> None:
+        object.__setattr__(self, "sender", NodeId(1))
+
+    @property
+    def message(self) -> Message:
+        raise InvariantViolation("poison", "no core can take this message in")
+
+
+def _restarted(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Restart the daemon, as an upgrade does.
+
+    `words` contains two delays in ms:
+    - from the end of the old process to the start of the new process;
+    - from the moment when the new process connects to corosync until the hypervisor reports the node's capacity.
+    """
+    pause, late = map(int, words)
+    if node not in world.daemons:
+        return
+    world.daemon_ends(node, Departure.PROCDOWN)
+    world.heap.after(pause, partial(_begins, world, node, late))
+
+
+def _restart(world: "World", node: NodeId) -> None:
+    world.daemon_ends(node, Departure.PROCDOWN)
+    world.start_daemon(node)
+
+
+def see(world: "World", node: NodeId) -> None:
+    """If this node's settings differ from the common settings, restore the common settings and restart the daemon."""
+    vm_world = world.vm_world
+    if vm_world is not None and (node in vm_world.blind or node in vm_world.other_settings):
+        vm_world.blind.discard(node)
+        vm_world.other_settings.pop(node, None)
+        _restart(world, node)
+
+
+def _other_settings(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Restart the daemon with settings that differ from those of the other nodes. Each item of `words` is KEY=VALUE."""
+    if world.vm_world is None or node not in world.daemons:
+        return None
+    world.vm_world.other_settings[node] = (*USUAL, *(_setting(word) for word in words))
+    _restart(world, node)
+    return None
+
+
+def _setting(word: str) -> tuple[str, str]:
+    name, _, value = word.partition("=")
+    return name, value
+
+
+def _settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    words = (
+        f"fencing.proofs={'+'.join(('farewell', 'operator', *dice.choice((('agent',), ('watchdog',), ()))))}",
+        f"vms.on_shutdown={dice.choice(('migrate', 'stop', 'refuse'))}",
+        f"fencing.disallowed={dice.choice(('kill', 'hold'))}",
+        "vms.manage=tagged",
+    )
+    return tuple(dice.sample(words, dice.randint(1, len(words))))
+
+
+def _begins(world: "World", node: NodeId, late: int) -> None:
+    if world.vm_world is not None:
+        world.vm_world.unmeasured.add(node)
+        world.wait(partial(_connected, node), lambda _: world.heap.after(late, partial(_measured, world, node)))
+    world.start_daemon(node)
+
+
+def _connected(node: NodeId, world: "World") -> NodeId | None:
+    daemon = world.daemons.get(node)
+    return node if daemon is not None and daemon.connected else None
+
+
+def _unmeasured(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Stop the hypervisor from reporting the node's capacity."""
+    if world.vm_world is None:
+        return None
+    world.vm_world.unmeasured.add(node)
+    world.vm_world.measure(node)
+    return partial(_measured, world, node)
+
+
+def _measured(world: "World", node: NodeId) -> None:
+    if world.vm_world is not None:
+        world.vm_world.unmeasured.discard(node)
+        world.vm_world.measure(node)
+
+
+def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+    """Send this node a message that makes the core raise an exception. With the argument `all`, send it to the whole ring."""
+    corosync = world.totem.nodes.get(node)
+    nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
+    hit = {other: world.daemons[other] for other in nodes if other in world.daemons}
+    for other, daemon in hit.items():
+        daemon.poisoned = True
+        daemon.take(Poison())
+        if daemon.pump.broken is not None:
+            _retires(world, other, daemon)
+
+    def end() -> None:
+        for other, daemon in hit.items():
+            if world.daemons.get(other) is daemon:
+                _restart(world, other)
+
+    return end
+
+
+def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
+    """Simulate a daemon whose core has failed: leave the CPG group, then poll the group's membership."""
+    if daemon.connected:
+        daemon.connected = False
+        world.totem.disconnect(node, Departure.LEAVE)
+
+    def look() -> None:
+        if world.daemons.get(node) is daemon:
+            corosync = world.totem.nodes.get(node)
+            there = tuple(sorted(corosync.group - {node})) if corosync is not None else ()
+            daemon.take(GroupChanged(there, ()))
+            world.heap.after(ASK_MS, look)
+
+    look()
+
+
+def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+    """Send SIGTERM to the daemon twice, `words[0]` ms apart. The second signal requests a quick shutdown."""
+    world.ask_to_leave(node)
+    world.heap.after(int(words[0]), partial(world.ask_to_leave, node))
+    return partial(world.start_daemon, node)
+
+
+def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Restart the daemon with no hypervisor configured. With the argument `stopped`, also shut the daemon down 3 s later."""
+    vm_world = world.vm_world
+    if vm_world is None or node not in world.daemons:
+        return None
+    vm_world.blind.add(node)
+    _restart(world, node)
+    if words == ("stopped",):
+        world.heap.after(3000, partial(world.ask_to_leave, node))
+
+    return partial(see, world, node)
+
+
+def _all_stopped(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+    """Shut down all nodes: ask the daemons to leave the cluster at intervals of 400 ms, in the order given in `words`."""
+    for number, word in enumerate(words):
+        other = NodeId(int(word.removeprefix("n")))
+        world.heap.after(number * 400, partial(world.ask_to_leave, other))
+
+    def back() -> None:
+        for other in world.machines:
+            world.start_daemon(other)
+
+    return back
+
+
+def _all_cut(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+    """Cut all nodes off from each other."""
+    world.totem.cut([[other] for other in world.machines])
+    return lambda: world.totem.cut([])
+
+
+def _not_installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Simulate a node on which the daemon is not installed yet: terminate the daemon and disarm the watchdog."""
+    world.daemon_ends(node, None)
+    if world.vm_world is not None:
+        world.vm_world.nodes[node].watchdog.disarm()
+
+
+def _installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
+    """Start the daemon for the first time."""
+    world.start_daemon(node)
+
+
+def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) -> list[Drawn]:
+    """Choose a random installation time for each daemon. The daemons are installed in turn on nodes that already run VMs."""
+    found: list[Drawn] = [(when, "not-installed", f"n{node}", (), None) for when, node in boots]
+    for _, node in dice.sample(list(boots), len(boots)):
+        now += dice.choice((500, 4000, 10_000))
+        found.append((now, "daemon-installed", f"n{node}", (), None))
+    return found
+
+
+def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
+    """Generate faults that kill some newly installed daemons and disconnect their nodes from the network.
+
+    Often the node's disk hangs as well. The restarted daemon then has no record of the VMs that the killed process reported.
+    """
+    more = list[Drawn]()
+    for at, node in begun:
+        if dice.random() < 0.5:
+            if dice.random() < 0.6:
+                more.append((at - 200, "hangs", node, ("store", "vm-mark"), 40_000))
+            killed = at + dice.choice((dice.randint(20, 300), dice.randint(300, 4000)))
+            more.append((killed, "daemon-killed", node, (), 100))
+            more.append((killed + 1, "cut", node, (), dice.choice((14_000, 25_000, 40_000))))
+    return more
+
+
+def _restart_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return (str(dice.choice((20, 300, 1000, 2000))), str(dice.choice((0, dice.randint(1, 40), dice.randint(1, 40), 3000))))
+
+
+CARE_FAULTS: dict[str, Fault] = {
+    "daemon-restarted": Fault(_restarted, 6, (), _restart_words),
+    "poisoned": Fault(_poisoned, 1, (2000, 9000, 25_000), lambda dice, nodes: (dice.choice(("all", "all", "one")),)),
+    "daemon-stopped-twice": Fault(
+        _stopped_twice, 2, (9000, 25_000), lambda dice, nodes: (dice.choice(("1", "300", "2000", "8000")),)
+    ),
+    "all-stopped": Fault(
+        _all_stopped, 1, (60_000, 120_000), lambda dice, nodes: tuple(f"n{node}" for node in dice.sample(nodes, len(nodes)))
+    ),
+    "uri-removed": Fault(
+        _uri_removed, 2, (4000, 12_000, 40_000), lambda dice, nodes: ("stopped",) if dice.random() < 0.6 else ()
+    ),
+    "other-settings": Fault(_other_settings, 2, (), _settings_words),
+    "all-cut": Fault(_all_cut, 2, (1000, 4000, 9000, 14_000, 25_000)),
+    "not-installed": Fault(_not_installed, 0),
+    "daemon-installed": Fault(_installed, 0),
+    "capacity-unknown": Fault(_unmeasured, 1, (20, 500, 4000)),
+}
+"""Maps each fault name to its definition. Scenario files and random runs use these names."""

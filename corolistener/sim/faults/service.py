@@ -1,0 +1,138 @@
+"""Faults that affect the service and the master role: slow or hanging service stops, a wrong service status, a daemon that
+stays down while its node runs, and a machine that cannot become master."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from corolistener.core.protocol.events import Departure
+from corolistener.ids import NodeId
+from corolistener.sim.faults.fault import Fault, Undo
+from corolistener.sim.world import serving
+from corolistener.sim.world.world import World
+
+LETS_GO = "lets-go"
+LONG = (4000, 9000, 20_000, 40_000)
+
+
+def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Slow down clean stops of the service; `words` gives their duration. With the argument `hangs`, the stop never
+    finishes."""
+    machine = world.machines[node]
+    if words[0] == "hangs":
+        machine.hung.add("service-stop")
+        return partial(machine.hung.discard, "service-stop")
+    machine.stop_ms = int(words[0].removesuffix("ms"))
+    return partial(setattr, machine, "stop_ms", 0)
+
+
+def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Configure the service as not killable, with the stop time given in `words`.
+
+    Kills begin to fail only after this setting has reached all nodes.
+    """
+    machine, stop_ms = world.machines[node], int(words[0].removesuffix("ms"))
+    machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
+    serving.serve(world, node, replace(world.options.serving, stop_ms=stop_ms, killable=False))
+
+    def end() -> None:
+        machine.stop_ms = machine.unkillable_ms = 0
+        serving.serve(world, node, world.options.serving)
+
+    return end
+
+
+def _kills_fail(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Make the next `words[0]` kills on this node fail."""
+    world.machines[node].failing_kills = int(words[0])
+
+
+def _status_lies(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Make every status check of the service return the wrong result."""
+    machine = world.machines[node]
+    machine.status_lies = True
+    return partial(setattr, machine, "status_lies", False)
+
+
+def _stays_away(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Terminate the daemon and prevent its restart while the node stays up. With the argument `lets-go`, the cleanup program
+    (cli/let_go) releases the cloud IP, the locks and the service."""
+    machine = world.machines[node]
+    machine.barred = True
+    world.daemon_ends(node, Departure.PROCDOWN)
+    if LETS_GO in words:
+        world.heap.after(world.chance.vary(600, 100, 3000), partial(serving.let_go, world, node))
+
+    def end() -> None:
+        machine.barred = False
+        world.start_daemon(node)
+
+    return end
+
+
+def _all_daemons_start_anew(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Power-cycle all nodes. Their daemons then start one at a time, after corosync is already running."""
+    for each in world.machines:
+        world.power_off(each)
+
+    def back() -> None:
+        for each in world.machines:
+            world.power_on(each, daemon=False)
+            world.heap.after(world.chance.vary(300, 0, 1200), partial(world.start_daemon, each))
+
+    return back
+
+
+def _read_only(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Make the root file system read-only, so that locks, files and the ledger cannot be written."""
+    machine = world.machines[node]
+    machine.read_only = True
+    serving.probe_later(world, node)
+
+    def back() -> None:
+        machine.read_only = False
+        serving.probe_later(world, node)
+
+    return back
+
+
+def _no_hook(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Remove the hook that starts the service."""
+    machine = world.machines[node]
+    machine.hook = False
+    serving.probe_later(world, node)
+
+    def back() -> None:
+        machine.hook = True
+        serving.probe_later(world, node)
+
+    return back
+
+
+def restore(world: World, node: NodeId) -> None:
+    """Clear all faults that this module defines."""
+    machine = world.machines[node]
+    machine.stop_ms = machine.unkillable_ms = machine.failing_kills = 0
+    machine.status_lies = machine.barred = machine.read_only = False
+    machine.hook = True
+    if node in world.daemons and world.daemons[node].config.serving != world.options.serving:
+        serving.serve(world, node, world.options.serving)
+    serving.probe_later(world, node)
+
+
+def _slow_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return (dice.choice(("hangs", "3000ms", "12000ms", "12000ms")),)
+
+
+SERVICE_FAULTS: dict[str, Fault] = {
+    "service-stops-slowly": Fault(_slow_stop, 3, LONG, _slow_words),
+    "service-not-killable": Fault(_not_killable, 1, LONG, lambda dice, nodes: (dice.choice(("9000ms", "15000ms")),)),
+    "service-status-lies": Fault(_status_lies, 2, LONG),
+    "daemon-stays-away": Fault(_stays_away, 3, (9000, 20_000, 40_000), lambda dice, nodes: dice.choice(((), (LETS_GO,)))),
+    "all-start-anew": Fault(_all_daemons_start_anew, 1, (3000, 9000)),
+    "read-only": Fault(_read_only, 1, (9000, 20_000, 60_000)),
+    "hook-missing": Fault(_no_hook, 1, (9000, 20_000, 60_000)),
+}
+KILLS_FAIL = Fault(_kills_fail, 1, (), lambda dice, nodes: (str(dice.randint(1, 2)),))
+"""Random runs let at most two kills fail. A kill that keeps failing is a known gap (safety.md, rule 4)."""

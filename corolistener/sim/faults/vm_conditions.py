@@ -1,0 +1,114 @@
+"""Conditions about VMs that can trigger a fault. Each function returns a node that meets the condition, or None."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from corolistener.core.protocol.messages import Append, Message, Term
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.world import World
+
+Predicate = Callable[["World"], NodeId | None]
+
+
+def _states(world: "World") -> dict[NodeId, State]:
+    if world.vm_world is None:
+        return {}
+    return {node: daemon.pump.core.state for node, daemon in world.daemons.items() if daemon.responsive}
+
+
+def _fencing(world: "World") -> NodeId | None:
+    """Return the master if it is currently fencing a node."""
+    at_work = (n for n, s in _states(world).items() if any(each.ticket is not None for each in s.fencing.attempts.values()))
+    return min(at_work, default=None)
+
+
+def _fenced(world: "World") -> NodeId | None:
+    """Return a node that is currently being fenced."""
+    for s in _states(world).values():
+        for node, each in s.fencing.attempts.items():
+            if each.ticket is not None:
+                return node
+    return None
+
+
+def _owing(world: "World") -> NodeId | None:
+    """Return the master if it is waiting for proof that a lost node runs nothing."""
+    return min((n for n, s in _states(world).items() if s.role.acting and s.fencing.gone), default=None)
+
+
+def _placed_not_running(world: "World") -> NodeId | None:
+    """Return a node on which a VM has just been placed and does not run yet."""
+    for node, s in _states(world).items():
+        if any(instance.risky for instance in s.instances.vms.values()):
+            return node
+    return None
+
+
+def _suspending(world: "World") -> NodeId | None:
+    for node, s in _states(world).items():
+        if any(instance.ticket is not None and not instance.risky for instance in s.instances.vms.values()):
+            return node
+    return None
+
+
+def _recording(world: "World") -> NodeId | None:
+    return min((n for n, s in _states(world).items() if s.replica.writing is not None), default=None)
+
+
+def _on_the_wire(kind: type[Message]) -> Predicate:
+    def sender(world: "World") -> NodeId | None:
+        when, node = world.sent.get(kind, (-1, NodeId(0)))
+        return node if world.vm_world is not None and when == world.heap.now else None
+
+    return sender
+
+
+def _migrating(side: str) -> Predicate:
+    """Return the source or the target of a migration."""
+
+    def node_of(world: "World") -> NodeId | None:
+        for s in _states(world).values():
+            for name in sorted(s.replica.ledger.moving):
+                row = s.replica.ledger.placements[name]
+                return row.node if side == "source" else row.to
+        return None
+
+    return node_of
+
+
+def _half_gone(world: "World") -> NodeId | None:
+    """Return a node that is sending a VM's memory in a migration."""
+    if world.vm_world is not None:
+        for node, at in world.vm_world.nodes.items():
+            if any(job.arrives for jobs in at.hypervisor.jobs.values() for job in jobs):
+                return node
+    return None
+
+
+def _half_here(world: "World") -> NodeId | None:
+    """Return the node that has received a part of a VM's memory."""
+    if world.vm_world is not None:
+        for node, at in world.vm_world.nodes.items():
+            if any(instance.arriving for instance in at.hypervisor.instances.values()):
+                return node
+    return None
+
+
+VM_CONDITIONS: dict[str, Predicate] = {
+    "fence-in-flight": _fencing,
+    "being-fenced": _fenced,
+    "proof-missing": _owing,
+    "vm-coming": _placed_not_running,
+    "vm-going": _suspending,
+    "recording": _recording,
+    "vm-leaving": _migrating("source"),
+    "vm-arriving": _migrating("target"),
+    "vm-half-gone": _half_gone,
+    "vm-half-here": _half_here,
+    "entries-on-the-wire": _on_the_wire(Append),
+    "term-on-the-wire": _on_the_wire(Term),
+}
+"""Maps the name of each condition to its predicate. In stories and random runs, this name follows the word `when`."""

@@ -1,0 +1,149 @@
+"""Quorum faults: changed votes or expected votes, a shorter nodelist in one partition, a quorum device that moves or fails."""
+
+from collections.abc import Sequence
+from random import Random
+
+from corolistener.core.model.edits import PushText
+from corolistener.core.status import vote_plans
+from corolistener.coroconf.rewrite import with_node_edited
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.ids import NodeId
+from corolistener.sim.corosync.totem import SAMPLE
+from corolistener.sim.corosync.votequorum import FileRead
+from corolistener.sim.faults.fault import Fault, Undo
+from corolistener.sim.machine.conffile import cluster_of
+from corolistener.sim.machine.conffile import read as file_read
+from corolistener.sim.world import accounts
+from corolistener.sim.world.world import World
+
+VOTES_MOST = 3
+TRYING_MS = 25_000
+"""How long the simulated operator keeps retrying a change of votes, in ms."""
+POLL_MS = 250
+
+
+def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Run `corolistener votes` on this node, with the same checks as daemon/requests/votes. Retry until the checks pass.
+
+    `n2 +1` gives node 2 one more vote, and `n2 -1` removes one vote. If the result would be below 0 or above VOTES_MOST, the
+    opposite change is made.
+    """
+    other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
+
+    def attempt() -> None:
+        if not _push_step(world, node, other, step) and world.heap.now < deadline:
+            world.heap.after(POLL_MS, attempt)
+
+    attempt()
+
+
+def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
+    """Ask the daemon on the node `asked` to change the votes of `node` by `step`. Returns False if that is impossible now."""
+    daemon = world.daemons.get(asked)
+    if daemon is None or not daemon.responsive:
+        return False
+    roster, (cluster, text) = daemon.pump.core.roster(), daemon.machine.disk.load()
+    if not roster.in_step or cluster.id != roster.config:
+        return False
+    before = roster.votes.get(node, 1)
+    votes = before + step if 0 <= before + step <= VOTES_MOST else before - step
+    try:
+        vote_plans.check_changeable(roster)
+        vote_plans.steps(roster, {node: votes})
+        edited = with_node_edited(text, node, {"quorum_votes": str(votes)})
+    except (RequestRefused, ConfigError):
+        return False
+    world.ask(asked, PushText(edited))
+    return True
+
+
+def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Run `corosync-quorumtool -e NUMBER` on this node."""
+    world.totem.expect(node, int(words[0]))
+
+
+def _side_shrinks(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """If this node is in a minority partition, make corosync load a nodelist that contains only the nodes of that partition.
+
+    The files on disk stay as they were, but corosync keeps the shorter nodelist until the next reload.
+    """
+    corosync = world.totem.nodes.get(node)
+    if corosync is None or accounts.in_most(world, node, accounts.voters(world)):
+        return
+    gone = [other for other in world.machines if other not in corosync.ring.nodes]
+    world.totem.reload(node, lambda each: file_read(without(world.machines[each].disk.text, gone)))
+
+
+def _reload_read(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Run `corosync-cfgtool -R` on this node, so that every node in its ring reloads its own corosync.conf."""
+    world.reload(node)
+
+
+def without(text: bytes, gone: Sequence[NodeId]) -> bytes:
+    """Return the file without the entries of these nodes."""
+    head, *nodes = text.split(b"\tnode {\n")
+    last, _, tail = nodes[-1].partition(b"\t}\n")
+    nodes[-1] = last + b"\t}\n"
+    kept = [part for part in nodes if not any(b"nodeid: %d\n" % other in part for other in gone)]
+    return head + b"".join(b"\tnode {\n" + part for part in kept) + tail
+
+
+def _device_lost(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    world.totem.arbiter.work(False)
+    return lambda: world.totem.arbiter.work(True)
+
+
+def _device_moves(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Move the vote of the quorum device to this node's ring, after a short delay."""
+    if node in world.totem.nodes and world.totem.arbiter.works:
+        world.totem.arbiter.move(world.totem.nodes[node].ring)
+
+
+def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Restart corosync with the distribution's sample corosync.conf. That file has a different cluster name and lists only this
+    node, so the node is quorate on its own.
+
+    With the argument `edited`, the sample has the real cluster's name and a different config_version. Only the address and the
+    version then distinguish the sample from the cluster's file.
+    """
+    world.stop_corosync(node)
+    world.totem.strangers.add(node)
+    if world.machines[node].powered:
+        own = cluster_of(world.machines[node].disk.text)
+        version, name = (own.id.version + 100, own.name) if "edited" in words else (0, SAMPLE)
+        world.totem.start(node, FileRead(version, ((node, 1),), 1, cluster=name))
+        world.connect_later(node)
+
+    def back() -> None:
+        """Simulate an administrator who runs `systemctl restart corosync`."""
+        if node in world.totem.nodes and node in world.totem.strangers:
+            world.stop_corosync(node)
+            world.start_corosync(node)
+
+    return back
+
+
+def _crossing(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Cause a race between the announcements of expected votes when the nodes next reload differing corosync.conf files."""
+    world.totem.crossing = True
+
+
+def _number(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return (str(dice.randint(1, len(nodes))),)
+
+
+def _step(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return f"n{dice.choice(nodes)}", dice.choice(("+1", "-1"))
+
+
+VOTES_FAULTS: dict[str, Fault] = {
+    "votes-told": Fault(_told, 3, (), _number),
+    "side-shrinks": Fault(_side_shrinks, 2),
+    "reload-read": Fault(_reload_read),
+    "device-lost": Fault(_device_lost, 2, (300, 4000, 9000, 20_000)),
+    "device-moves": Fault(_device_moves, 3),
+    "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000), lambda dice, nodes: dice.choice(((), ("edited",)))),
+    "announcements-cross": Fault(_crossing),
+    "votes-changed": Fault(_changed, 0, (), _step),  # weight 0: seeds_votes draws this fault separately
+}
+"""Maps the fault names in stories and random runs to their definitions. Only sim/runs/seeds_votes picks these faults."""

@@ -1,0 +1,404 @@
+"""A virtual hypervisor: the VM instances on one machine, the operations on them, and the resulting events.
+
+The hypervisor survives a daemon restart, but not a power loss. Like libvirt, it runs one job at a time for each VM, in the
+order of the requests, and finishes a job even if the daemon that requested the job is gone.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from corolistener.core.model.reports import Pause
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
+from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, Outcome, Result
+from corolistener.core.protocol.reasons import Reason
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.heap import Chance, Heap
+from corolistener.sim.machine import vm_jobs as times
+from corolistener.sim.machine.executions import Executions
+from corolistener.sim.machine.identity import barred
+from corolistener.sim.machine.instances import Instance, image_of
+from corolistener.sim.machine.vm_events import EventSource, Tell
+from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Job, VmAction, kind_of, name_of
+
+Reach = Callable[[NodeId, bool], "Hypervisor | None"]
+"""A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
+True, the function returns the hypervisor even then."""
+
+
+class Hypervisor(EventSource):
+    """The hypervisor of one machine. `faults` is the set of active faults, shared with the machine. For example, `vm-start`
+    makes VM starts hang, and `vm-start-fails` makes them fail."""
+
+    def __init__(
+        self, node: NodeId, heap: Heap, chance: Chance, executions: Executions, faults: set[str], reach: Reach
+    ) -> None:
+        super().__init__(heap, chance)
+        self.node, self.executions, self.faults = node, executions, faults
+        self.reach = reach
+        self.locked: Callable[[Vm], bool] = lambda vm: False
+        self.storages: set[str] = set()  # the storages that this machine can access
+        self.frozen = False
+        self.full = False
+        """True if the storage is full, so that an I/O error pauses every running VM at once."""
+        self.stumbles: list[tuple[int, VmName]] = []
+        """The I/O errors that followed a resume: (time, VM)."""
+
+    def disconnect(self) -> None:
+        """Disconnect the daemon. The first job of each VM can still finish, even if it hangs now. The others are dropped."""
+        self.listener = None
+        self.life += 1
+        self.life_at = self.heap.now
+        for name, jobs in self.jobs.items():
+            for job in jobs:
+                job.orphan = True
+            kept = list(jobs)[:1]
+            self._give_up(job for job in jobs if job not in kept)
+            self.jobs[name] = deque(kept)
+
+    # Requests
+
+    def ask(self, action: VmAction, answer: Answer) -> None:
+        """Queue a job for a VM. A suspend or a stop cancels a migration that is running."""
+        if not self.answers:
+            self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
+            return
+        if isinstance(action, ShutDownVm) and action.name in self.instances:
+            self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
+        jobs = self.jobs.setdefault(name_of(action), deque())
+        busy = jobs and (jobs[0].begun or jobs[0].arrives)
+        if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
+            self._end_migration(jobs.popleft(), "canceled by client")
+        jobs.append(Job(action, answer))
+        self._advance(name_of(action))
+
+    def _advance(self, name: VmName) -> None:
+        jobs = self.jobs.get(name)
+        if not jobs:
+            self.jobs.pop(name, None)
+            return
+        job = jobs[0]
+        if job.begun or self.frozen or kind_of(job.action) in self.faults:
+            return
+        job.begun = True
+        if isinstance(job.action, MigrateVm) and not job.arrives:
+            self.heap.after(self.chance.vary(*times.PREPARE_MS), lambda: self._prepared(name, job))
+        else:
+            self._go(name, job)
+
+    def _prepared(self, name: VmName, job: Job) -> None:
+        """Prepare the migration target, and begin to transfer the VM's memory unless the target refuses the VM."""
+        if job not in self.jobs.get(name, ()) or not isinstance(job.action, MigrateVm):
+            return
+        if self.frozen or kind_of(job.action) in self.faults:
+            job.begun = False
+            return
+        job.arrives = self._arrive(job.action)
+        if job.arrives:
+            self._go(name, job)
+        else:
+            self.heap.after(20, lambda: self._end(name, job))
+
+    def _go(self, name: VmName, job: Job) -> None:
+        slow = self.chance.happens(times.SLOW_SHARE)
+        takes = self.chance.vary(*(times.SLOW_MS if slow else LATENCY_MS[type(job.action)]))
+        if isinstance(job.action, StartVm):
+            self.heap.after(self.chance.vary(takes, 0, takes), lambda: self._make(name, job))
+        self.heap.after(takes, lambda: self._end(name, job))
+
+    def _make(self, name: VmName, job: Job) -> None:
+        """Create the instance of a VM that is being started. The instance does not have its generation label yet."""
+        hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
+        if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
+            return
+        if barred(self, job.action.vm):
+            return
+        if job.action.vm.storages <= self.storages and not self.locked(job.action.vm):
+            instance = self.instances[name] = Instance(job.action.vm, making=True)
+            self._tell(lambda: InstanceChanged(name, self.observed(instance)) if instance.making else None)
+
+    def _end(self, name: VmName, job: Job) -> None:
+        if job not in self.jobs.get(name, ()):
+            return
+        if self.frozen or kind_of(job.action) in self.faults:
+            job.begun = False
+            return
+        self.jobs[name].remove(job)
+        outcome = self.carry_out(job.action)
+        if outcome.result is not Result.DONE:
+            self.changed(name)  # the daemon rereads the instance's state after a failed call
+        self._advance(name)
+        job.answer(outcome)
+
+    def go_on(self) -> None:
+        """Start the queued jobs after a fault has been cleared or the machine has been unfrozen."""
+        self.able_at = self.heap.now
+        for name in sorted(self.jobs):
+            self._advance(name)
+
+    def carry_out(self, action: VmAction) -> Outcome:
+        """Execute the action immediately."""
+        if f"{kind_of(action)}-fails" in self.faults:
+            return Outcome(Result.FAILED, "internal error")
+        name = name_of(action)
+        instance = self.instances.get(name)
+        uuid = action.vm.uuid if isinstance(action, StartVm) else action.uuid
+        if instance is not None and not instance.vm.is_same(uuid):
+            gone = isinstance(action, SuspendVm | StopVm)
+            return Outcome(Result.DONE) if gone else Outcome(Result.FAILED, "another VM of this name is here")
+        return self._apply(action, name, instance)
+
+    def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
+        """Apply the action to the VM, and report the change. `instance` is the existing instance, if any."""
+        match action:
+            case StartVm() | ResumeVm():
+                if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
+                    return Outcome(Result.FAILED, why)
+            case SuspendVm():
+                self._suspend(name, instance)
+            case StopVm():
+                self._destroy(action, instance)
+                return Outcome(Result.DONE)
+            case MarkVm(generation=generation) if instance is not None:
+                if "vm-mark-lost" not in self.faults:
+                    instance.generation, instance.labelled = generation, action.suspended == Pause.USER.value
+                    instance.noted = action.suspended == Pause.NODE.value
+            case MigrateVm():
+                return self._migrated(action, instance)
+            case ShutDownVm() if instance is not None:
+                self.heap.after(self.chance.vary(*times.GUEST_ENDS_MS), lambda: self._guest_ends(name, instance))
+            case ShutDownVm() | EditVm() | MarkVm() if instance is None:
+                return Outcome(Result.FAILED, "no such domain")
+            case _:
+                pass
+        self.changed(name)
+        return Outcome(Result.DONE)
+
+    def _start(self, action: StartVm, instance: Instance | None) -> str:
+        """Start a VM. Returns the reason for a failure, or '' on success."""
+        vm = action.vm
+        if why := barred(self, vm):
+            return why
+        if instance is None and not vm.storages <= self.storages:
+            return f"cannot access storage {min(vm.storages - self.storages)}"
+        if instance is None and self.locked(vm):
+            return 'Failed to get "write" lock: is another process using the image?'
+        if instance is None:
+            instance = self.instances[vm.name] = Instance(vm, making=True)
+        if instance.making:
+            instance.generation, instance.making, instance.since = action.generation, False, self.heap.now
+            self.define(vm.name, vm.uuid)
+        return ""
+
+    def _resume(self, instance: Instance | None) -> str:
+        """Resume an instance. Returns the reason for a failure, or '' on success."""
+        if instance is None or instance.arriving:
+            return "no such domain" if instance is None else "its memory is still arriving"
+        if not instance.running and instance.pause in (Pause.BUSY, Pause.PANICKED):
+            return "cannot acquire state change lock" if instance.pause is Pause.BUSY else "its system has crashed"
+        instance.noted = False
+        self._run(instance, rogue=False)
+        return ""
+
+    def _suspend(self, name: VmName, instance: Instance | None) -> None:
+        if instance is not None and instance.arriving:
+            del self.instances[name]  # otherwise the incoming instance would start running when the migration ends
+        elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
+            instance.labelled = instance.labelled and not instance.running
+            self._halt(instance, Pause.CALL)
+
+    def _destroy(self, action: StopVm, instance: Instance | None) -> None:
+        """Destroy the instance, and undefine the VM if it has moved to another node."""
+        if instance is not None:
+            self._halt(instance)
+            del self.instances[action.name]
+        if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
+            self.define(action.name, "")
+        self._stopped(action.name)
+
+    def _guest_ends(self, name: VmName, instance: Instance) -> None:
+        """Complete a guest's shutdown by removing its instance. Do nothing if the instance is no longer running."""
+        if self.instances.get(name) is instance and instance.running and not self.frozen:
+            self.end_by_hand(name)
+
+    # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
+
+    def _arrive(self, action: MigrateVm) -> bool:
+        instance, other = self.instances.get(action.name), self.reach(action.to, False)
+        if instance is None or not instance.running or other is None or action.name in other.instances or other.frozen:
+            return False
+        if not instance.vm.storages <= other.storages:
+            return False
+        other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
+        other.changed(action.name)
+        return True
+
+    def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
+        """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node.
+        With `vm-migrate-both`, the VM runs on both nodes, and the cluster must suspend one instance in time."""
+        name, other = action.name, self.reach(action.to, False)
+        arrived = other.instances.get(name) if other is not None else None
+        if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:
+            self._leave_over(action)
+            return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
+        self._halt(instance)
+        arrived.arriving, arrived.since = False, self.heap.now
+        if not action.paused:
+            other._run(arrived, rogue=False)
+        other.changed(name)
+        if "vm-migrate-both" in self.faults:
+            self._run(instance, rogue=True)
+        if self.faults & {"vm-migrate-halves", "vm-migrate-both"}:
+            self.changed(name)
+            return Outcome(Result.FAILED, "connection reset by peer")
+        del self.instances[name]
+        other.define(name, instance.vm.uuid)
+        self.define(name, "")
+        self.changed(name)
+        return Outcome(Result.DONE)
+
+    def _end_migration(self, job: Job, why: str) -> None:
+        assert isinstance(job.action, MigrateVm)
+        self._leave_over(job.action)
+        self.heap.after(1, lambda: job.answer(Outcome(Result.FAILED, why)))
+
+    def _give_up(self, jobs: Iterable[Job]) -> None:
+        """Abandon these jobs."""
+        for job in jobs:
+            if job.arrives and isinstance(job.action, MigrateVm):
+                self._leave_over(job.action)
+
+    def _leave_over(self, action: MigrateVm) -> None:
+        """Remove the incomplete instance on the target of a failed migration. A real target detects the failure by itself."""
+        other = self.reach(action.to, True)
+        if other is not None:
+            other.forget_arriving(action.name)
+
+    def _vanish(self, jobs: Iterable[Job]) -> None:
+        """Abort the outgoing migrations after a power loss. Each target removes its incomplete instance only after a delay."""
+        for job in jobs:
+            other = self.reach(job.action.to, True) if job.arrives and isinstance(job.action, MigrateVm) else None
+            instance = other.instances.get(name_of(job.action)) if other is not None else None
+            if other is not None and instance is not None:
+                forget = partial(other.forget_arriving, instance.vm.name, instance)
+                self.heap.after(self.chance.vary(*times.NOTICE_MS), forget)
+
+    def forget_arriving(self, name: VmName, which: Instance | None = None) -> None:
+        """Remove the incoming instance of a migration whose source is gone. If `which` is given, remove only that instance."""
+        instance = self.instances.get(name)
+        if instance is not None and instance.arriving and which in (None, instance):
+            del self.instances[name]
+            self.changed(name)
+
+    def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
+        instance.running = True
+        if self.full:
+            self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
+        self.executions.begin(image_of(instance.vm), self.node, self.heap.now, rogue, by_hand)
+
+    def _halt(self, instance: Instance, pause: Pause = Pause.OTHER) -> None:
+        instance.running, instance.pause, instance.since = False, pause, self.heap.now
+        self.executions.end(image_of(instance.vm), self.node, self.heap.now)
+
+    # User actions and spontaneous events
+
+    def start_by_hand(self, vm: Vm, rogue: bool) -> None:
+        """Simulate a manual start of a VM on this node. A suspended instance is resumed."""
+        instance = self.instances.setdefault(vm.name, Instance(vm))
+        if not instance.arriving:
+            self.define(vm.name, vm.uuid)
+            self._run(instance, rogue, by_hand=True)
+            self.changed(vm.name)
+
+    def begin_by_hand(self, vm: Vm, rogue: bool) -> None:
+        """Simulate a manual start of a VM in which the instance is briefly visible as suspended before it runs."""
+        if vm.name in self.instances:
+            self.start_by_hand(vm, rogue)
+            return
+        self.define(vm.name, vm.uuid)
+        instance = self.instances[vm.name] = Instance(vm, pause=Pause.STARTING)
+        self.changed(vm.name)
+
+        def over() -> None:
+            if self.instances.get(vm.name) is instance and instance.pause is Pause.STARTING and not self.frozen:
+                self._run(instance, rogue, by_hand=True)
+                self.changed(vm.name)
+
+        self.heap.after(times.STARTS_MS, over)
+
+    def suspend_by_hand(self, name: VmName, pause: Pause = Pause.CALL) -> Instance | None:
+        """Pause a VM for the reason `pause` (default: user request). Returns the instance, or None if it was not running."""
+        instance = self.instances.get(name)
+        if instance is None or not instance.running:
+            return None
+        self._halt(instance, pause)
+        self.changed(name)
+        return instance
+
+    def stumble(self, instance: Instance, resumed: bool = False) -> None:
+        """Pause the VM with an I/O error, as a write to full storage does."""
+        if self.full and instance.running and self.instances.get(instance.vm.name) is instance and not self.frozen:
+            self._halt(instance, Pause.IO_ERROR)
+            if resumed:
+                self.stumbles.append((self.heap.now, instance.vm.name))
+            self.changed(instance.vm.name)
+
+    def be_busy(self, name: VmName, lasts: int) -> None:
+        """Pause a VM for `lasts` ms, as a memory dump does. Afterwards the instance resumes, if it still exists."""
+        instance = self.suspend_by_hand(name, Pause.BUSY)
+        since = self.heap.now
+
+        def over() -> None:
+            if instance is None or self.instances.get(name) is not instance:
+                return
+            if self.frozen:  # the dump continues when the machine resumes
+                self.heap.after(1000, over)
+            elif instance.pause is Pause.BUSY and instance.since == since and not instance.running:
+                self._run(instance, rogue=False, by_hand=True)
+                self.changed(name)
+
+        self.heap.after(lasts, over)
+
+    def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
+        """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
+        instance = self.instances.pop(name, None)
+        if instance is not None:
+            self._halt(instance)
+            self._ended(name, by_user, late_ms)
+
+    # Start and stop of the hypervisor
+
+    def stop(self) -> None:
+        """Simulate a libvirtd crash. VMs keep running. A running job may or may not finish, and its caller gets an error."""
+        if not self.answers:
+            return
+        self.answers, self.life_at = False, self.heap.now
+        if self.listener is not None:
+            self.listener(HypervisorLost())
+        self.listener = None
+        waiting, self.jobs = [job for _, jobs in sorted(self.jobs.items()) for job in jobs], {}
+        for job in waiting:
+            if job.begun and not self.frozen and kind_of(job.action) not in self.faults and self.chance.happens(0.5):
+                self.carry_out(job.action)
+            else:
+                self._give_up([job])
+            if not job.orphan:
+                self.heap.after(1, lambda job=job: job.answer(Outcome(Result.FAILED, "connection reset")))  # type: ignore[misc]
+
+    def start(self, listener: Tell | None) -> None:
+        """Start libvirtd again."""
+        if not self.answers:
+            self.answers = True
+            if listener is not None:
+                self.connect(listener)
+
+    def power_off(self) -> None:
+        self._vanish(job for jobs in self.jobs.values() for job in jobs)
+        for instance in self.instances.values():
+            self._halt(instance)
+        self.instances.clear()
+        self.jobs.clear()
+        self.listener = None
+        self.life += 1
+        self.answers, self.frozen = True, False

@@ -1,0 +1,247 @@
+"""The simulated local state of a node: its disk, its devices and its programs, with realistic faults."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.protocol.actions import (
+    AnnounceAddress,
+    DropAddress,
+    FollowDatabase,
+    HoldAddress,
+    InstallConfig,
+    KeepDefinitions,
+    KillNode,
+    KillService,
+    Lock,
+    PrepareConfig,
+    ReadConfig,
+    ReadDefinition,
+    Record,
+    ReleaseLock,
+    ReloadConfig,
+    RelocateVms,
+    StartService,
+    StopService,
+    TakeDatabase,
+    TakeLock,
+    TicketedAction,
+    WithdrawConfig,
+)
+from corolistener.core.protocol.events import HoldingsFound, Outcome, Result
+from corolistener.engine.ports import Cancel, Finish
+from corolistener.ids import NodeId
+from corolistener.sim.heap import Heap
+from corolistener.sim.machine import conffile
+from corolistener.sim.machine.conffile import Disk
+from corolistener.sim.machine.ledger_disk import Memory
+
+
+@dataclass(slots=True)
+class Machine:
+    """The part of a node's state that survives a daemon restart.
+
+    - `device`: True if the network device for the cloud IP exists.
+    - `hung`: the names of the active faults that block actions.
+    """
+
+    id: NodeId
+    disk: Disk
+    memory: Memory = field(default_factory=Memory)
+    protocol: int = PROTOCOL
+    """The highest protocol level that the installed version supports."""
+    boot: int = 0
+    powered: bool = False
+    booting: bool = False
+    """True if the machine is powered on but its daemon has not started yet."""
+    suspended: int = 0
+    """Nonzero while this machine is suspended, and for one lease duration plus one watchdog timeout afterwards. A suspension
+    pauses the machine's clock, so the checkers allow its lease and its watchdog to expire late."""
+    went_back: int | None = None
+    """The number of ledger writes before the ledger file was rolled back to an older copy, or None without a rollback."""
+    address: bool = False
+    locks: set[Lock] = field(default_factory=set)
+    service: bool = False
+    postgresql: bool = False
+    """True if this node has a PostgreSQL server for the service."""
+    primary: bool = False
+    """True if the PostgreSQL server on this node accepts writes."""
+    device: bool = True
+    hook: bool = True
+    """True if the hook that starts and stops the service is installed."""
+    read_only: bool = False
+    reload_refused: bool = False
+    frozen: bool = False
+    """True if the whole machine is frozen, so that no process runs."""
+    out: bool = False
+    """True if this machine's daemon has stopped corosync."""
+    barred: bool = False
+    """True if a fault prevents the daemon from starting."""
+    status_lies: bool = False
+    stop_ms: int = 0
+    """The time that the service needs to stop while a fault slows the stop down; 0 means the normal duration."""
+    unkillable_ms: int = 0
+    """The time in ms that an unkillable service needs to stop, or 0 if the service can be killed. The service survives a kill
+    only if the other nodes wait longer than this time before they take over."""
+    kills: int = 0
+    """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
+    failing_kills: int = 0
+    """The number of further kills that fail, of the service or of another node's corosync."""
+    able_since: int = 0
+    hung: set[str] = field(default_factory=set)
+    jobs_until: int = 0
+
+    def power_off(self) -> None:
+        """Cut the power. The contents of memory and of /tmp are lost."""
+        self.powered = self.booting = self.address = self.service = self.primary = False
+        self.locks.clear()
+        self.hung.clear()
+        self.frozen = False
+
+    def problems(self, addressed: bool) -> tuple[str, ...]:
+        """Return the reasons why this machine cannot act as master."""
+        device, hook = self.device or not addressed, self.hook
+        found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
+        return tuple(why for why, wrong in found if wrong)
+
+    def found(self) -> HoldingsFound:
+        """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
+        status = (self.service or self.primary) is not self.status_lies
+        return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
+
+    def kill_fails(self, action: TicketedAction) -> bool:
+        """Return whether the action is a kill that fails, and count the failure."""
+        fails = isinstance(action, KillService | KillNode) and self.failing_kills > 0
+        self.failing_kills -= fails
+        return fails
+
+    def let_go(self) -> None:
+        """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""
+        self.address = self.service = self.primary = False
+        self.locks.clear()
+        self.kills += 1
+
+
+def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:
+    """Execute an action immediately."""
+    match action:
+        case HoldAddress():
+            if not machine.device:
+                return Outcome(Result.FAILED, f"{action.address.device}: no such device")
+            machine.address = True
+        case AnnounceAddress():
+            pass
+        case DropAddress():
+            machine.address = False
+        case TakeLock(lock=lock) | ReleaseLock(lock=lock):
+            takes = isinstance(action, TakeLock)
+            if machine.read_only and (takes or lock in machine.locks):
+                return Outcome(Result.FAILED, "read-only file system")
+            machine.locks = machine.locks | {lock} if takes else machine.locks - {lock}
+        case TakeDatabase() | FollowDatabase() | StartService() | StopService() | KillService():
+            return _serve(machine, action)
+        case Record() | KeepDefinitions() | ReadDefinition():
+            return _store(machine, action)
+        case ReloadConfig():
+            return _reload(machine, action, reload)
+        case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig():
+            return conffile.carry_out(machine.disk, machine.id, action)
+        case _:
+            raise TypeError(f"{type(action).__name__} has a neighbour of its own")
+    return Outcome(Result.DONE)
+
+
+def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) -> Outcome:
+    """Make corosync reload corosync.conf, unless the disk operation fails or corosync rejects the file."""
+    outcome = conffile.carry_out(machine.disk, machine.id, action)
+    if outcome.result is not Result.DONE:
+        return outcome
+    if machine.reload_refused:
+        return Outcome(Result.FAILED, "corosync refused the new configuration")
+    reload()
+    return Outcome(Result.DONE)
+
+
+def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartService | StopService | KillService) -> Outcome:
+    match action:
+        case TakeDatabase():
+            machine.primary = machine.postgresql
+        case FollowDatabase():
+            machine.primary = False
+        case StartService():
+            if not machine.hook:
+                return Outcome(Result.FAILED, "the hook does not exist")
+            machine.service = True
+        case StopService() | KillService():
+            machine.service = machine.primary = False
+    return Outcome(Result.DONE)
+
+
+def _store(machine: Machine, action: Record | KeepDefinitions | ReadDefinition) -> Outcome:
+    memory = machine.memory
+    if isinstance(action, ReadDefinition):
+        found = memory.definitions.get((action.name, action.definition))
+        return Outcome(Result.DONE, text=found) if found is not None else Outcome(Result.FAILED, "no such definition")
+    if memory.full or machine.read_only:
+        return Outcome(Result.FAILED, "no space left on device")
+    if isinstance(action, Record):
+        memory.write(action)
+    else:
+        memory.definitions.update({(each.name, each.definition): each.text for each in action.texts})
+    return Outcome(Result.DONE)
+
+
+def fault_of(action: TicketedAction) -> str:
+    """Return the name of the fault that would make this action hang, or '' if there is no such fault."""
+    match action:
+        case StartService():
+            return "service-start"
+        case StopService():
+            return "service-stop"
+        case RelocateVms():
+            return "relocate"
+        case HoldAddress():
+            return "address"
+        case ReloadConfig():
+            return "reload"
+        case Record():
+            return "store"
+        case _:
+            pass
+    return ""
+
+
+LATENCY_MS: dict[type[object], tuple[int, int, int]] = {
+    HoldAddress: (1, 0, 20),
+    AnnounceAddress: (1, 0, 5),
+    DropAddress: (1, 0, 20),
+    TakeLock: (1, 0, 10),
+    ReleaseLock: (1, 0, 10),
+    TakeDatabase: (100, 0, 3000),
+    FollowDatabase: (200, 50, 20_000),
+    RelocateVms: (300, 50, 3000),
+    StartService: (300, 50, 3000),
+    StopService: (200, 20, 900),
+    KillService: (30, 5, 300),
+    Record: (4, 1, 120),
+    KeepDefinitions: (4, 1, 120),
+    ReadDefinition: (1, 1, 10),
+    ReloadConfig: (40, 5, 300),
+}
+CONFIG_MS = (5, 1, 200)
+Begin = Callable[[TicketedAction, Finish], Cancel]
+
+
+class Port:
+    """Executes the actions of one lane in the simulator, which determines the duration and the outcome of each action."""
+
+    def __init__(self, begin: Begin, heap: Heap) -> None:
+        self._begin, self._heap = begin, heap
+
+    def start(self, action: TicketedAction, finish: Finish) -> Cancel:
+        """Begin the action. An exception aborts the whole simulation, because otherwise it would look like a failed action."""
+        try:
+            return self._begin(action, finish)
+        except Exception as error:
+            self._heap.fail(error)
+            raise

@@ -1,0 +1,121 @@
+"""The part of a virtual hypervisor that a daemon observes: instances, definitions, and the delayed events about them."""
+
+from collections import deque
+from collections.abc import Callable
+
+from corolistener.core.protocol.actions import StartVm
+from corolistener.core.protocol.events import DefinitionSeen, Event, InstanceChanged, Listed, ObservedInstance
+from corolistener.ids import VmName
+from corolistener.sim.heap import Chance, Heap
+from corolistener.sim.machine import vm_jobs as times
+from corolistener.sim.machine.executions import NEWS_MS
+from corolistener.sim.machine.instances import Instance, defined
+from corolistener.sim.machine.vm_jobs import Job
+
+Tell = Callable[[Event], None]
+
+
+class EventSource:
+    """The observable state of a hypervisor, and the delivery of its events to the connected daemon."""
+
+    def __init__(self, heap: Heap, chance: Chance) -> None:
+        self.heap, self.chance = heap, chance
+        self.instances: dict[VmName, Instance] = {}
+        self.hidden: set[VmName] = set()  # the VMs that this node's settings exclude from adoption
+        self.defined: dict[VmName, str] = {}
+        self.jobs: dict[VmName, deque[Job]] = {}
+        self.answers = True  # False while libvirtd is down; the VMs keep running
+        self.life = self.life_at = 0
+        self.listener: Tell | None = None
+        self.news_due = 0
+        self.lag_ms = 0  # events can take this much longer than NEWS_MS
+        self.able_at = 0  # time of the last connect or recovery from a fault
+        self.turns: dict[VmName, int] = {}
+        self.unheard: dict[VmName, bool] = {}
+        """The VMs that stopped while a newly connected daemon was waiting for its first list of instances. The events about
+        these VMs are delivered after the list. The value is True if the user stopped the VM."""
+
+    def connect(self, listener: Tell) -> None:
+        """Connect a daemon: after a short delay it receives the full list of instances, and then an event for every change."""
+        self.listener = None
+        life = self.life = self.life + 1
+        self.life_at = self.heap.now
+        self.unheard.clear()
+
+        def connected() -> None:
+            if self.life == life and self.answers:
+                self.listener, self.able_at = listener, self.heap.now
+                for _, instance in sorted(self.instances.items()):
+                    if self.observed(instance).vm.definition:
+                        listener(defined(instance.vm))
+                told = tuple(self.observed(instance) for _, instance in sorted(self.instances.items()))
+                listener(Listed(told, tuple(sorted(self.defined.items()))))
+                for name, by_user in sorted(self.unheard.items()):
+                    if name not in self.instances:
+                        self._ended(name, by_user)
+
+        self.heap.after(self.chance.vary(*times.CONNECT_MS), connected)
+
+    def _tell(self, say: Callable[[], Event | None]) -> None:
+        """Send an event to the daemon, delayed and in order. `say` builds the event on delivery, or returns None to drop it."""
+        life, listener = self.life, self.listener
+        if listener is None:
+            return
+        usual, least, most = NEWS_MS
+        self.news_due = max(self.news_due, self.heap.now + self.chance.vary(usual + self.lag_ms, least, most + self.lag_ms))
+
+        def tell() -> None:
+            if self.life == life and self.listener is listener and (event := say()) is not None:
+                listener(event)
+
+        self.heap.at(self.news_due, tell)
+
+    def changed(self, name: VmName, by_user: bool = False) -> None:
+        instance = self.instances.get(name)
+        if instance is None:
+            self._ended(name, by_user)
+            return
+        told = self.observed(instance)
+        if told.vm.definition:
+            text = defined(instance.vm)
+            self._tell(lambda: text)
+        changed, turn = InstanceChanged(name, told), self.turns.get(name, 0)
+        self._tell(lambda: changed if self.turns.get(name, 0) == turn else None)
+
+    def _ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
+        """Report that an instance has terminated. Sometimes the first event lacks the cause, and a later event supplies it."""
+        if self.listener is None:
+            self.unheard[name] = by_user
+            return
+        turn = self.turns.get(name, 0)
+
+        def cause() -> Event | None:
+            current = self.turns.get(name, 0) == turn and name not in self.instances
+            return InstanceChanged(name, None, by_user) if current else None
+
+        if late_ms is not None or self.chance.happens(times.LATE_SHARE):
+            self._tell(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
+            self.heap.after(late_ms or self.chance.vary(*times.CAUSE_MS), lambda: self._tell(cause))
+        else:
+            self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
+
+    def _stopped(self, name: VmName) -> None:
+        """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
+        report that the user stopped the VM."""
+
+        def said() -> Event:
+            anew = any(isinstance(job.action, StartVm) and job.begun for job in self.jobs.get(name, ()))
+            return InstanceChanged(name, None, by_user=anew and self.chance.happens(0.5))
+
+        self.turns[name] = self.turns.get(name, 0) + 1  # invalidates pending events about the destroyed instance
+        self._tell(said)
+
+    def observed(self, instance: Instance) -> ObservedInstance:
+        """Return the instance as the daemon sees it. The instance appears unmanaged if this node's settings exclude the VM."""
+        return instance.observed(instance.vm.name in self.hidden)
+
+    def define(self, name: VmName, uuid: str) -> None:
+        """Define a VM, or undefine it if `uuid` is empty."""
+        if self.defined.get(name, "") != uuid:
+            self.defined.update({name: uuid}) if uuid else self.defined.pop(name)
+            self._tell(lambda: DefinitionSeen(name, uuid))

@@ -1,0 +1,70 @@
+"""A virtual hardware watchdog: it runs independently of the machine's software, and resets the machine if it is not fed."""
+
+from collections.abc import Callable
+
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.sim.heap import Heap
+
+
+class Watchdog:
+    """The watchdog of one machine.
+
+    - `timeout_ms`: the timeout, or 0 if the machine has no watchdog.
+    - `works`: False if the watchdog is defective: it never resets the machine, although the cluster relies on the reset.
+    """
+
+    def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
+        self.heap, self.timeout_ms, self.bite = heap, timeout_ms, bite
+        self.works = True
+        self.fed_at: int | None = None
+        self.armed_at = 0
+        self.held: int | None = None
+
+    @property
+    def armed(self) -> bool:
+        return self.fed_at is not None
+
+    def open(self) -> int:
+        """Arm the watchdog, unless it is still armed from a previous daemon. Returns the device's timeout in ms."""
+        if self.timeout_ms and not self.armed:
+            self.armed_at = self.heap.now
+            self._feed()
+        return self.timeout_ms
+
+    def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> None:
+        """Carry out an action of the lane `watchdog`."""
+        match action:
+            case FeedWatchdog():
+                self.feed()
+            case SwitchWatchdog(on=True):
+                self.open()
+            case _:
+                self.disarm()
+
+    def feed(self) -> None:
+        if self.armed:
+            self._feed()
+
+    def disarm(self) -> None:
+        """Disarm the watchdog until it is opened again. A power loss also disarms it."""
+        self.fed_at = self.held = None
+
+    def hold(self) -> None:
+        """Pause the watchdog's timer, as happens in a suspended virtual machine."""
+        if self.fed_at is not None:
+            self.held, self.fed_at = self.heap.now - self.fed_at, -1
+
+    def go_on(self) -> None:
+        """Resume the watchdog's timer with the remaining time."""
+        if self.held is not None and self.fed_at == -1:
+            self._feed(self.held)
+        self.held = None
+
+    def _feed(self, passed: int = 0) -> None:
+        fed_at = self.fed_at = self.heap.now - passed
+        self.heap.after(max(0, self.timeout_ms - passed), lambda: self._tick(fed_at))
+
+    def _tick(self, fed_at: int) -> None:
+        if self.fed_at == fed_at and self.works:
+            self.disarm()
+            self.bite()

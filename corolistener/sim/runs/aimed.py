@@ -1,0 +1,168 @@
+"""Generates short runs that aim at one mechanism: a link fault and a daemon fault hit one node at a critical moment.
+
+A long random run (sim/runs/seeds) spends most of its time on faults that do not meet. An aimed run has a small cluster, brings
+one mechanism into its critical phase, and adds only faults that concern this mechanism. The result is an ordinary `Plan`.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from random import Random
+
+from corolistener.core.model.config import Serving
+from corolistener.ids import NodeId
+from corolistener.sim.faults.registry import ALL_FAULTS, Entry
+from corolistener.sim.runs.seeds import Plan
+from corolistener.sim.world.vms import read_options
+from corolistener.sim.world.world import Options
+
+CREATED_MS, BEGIN_MS = 3000, 7000
+"""The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""
+FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
+"""How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
+FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
+LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
+LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
+"""The durations of a link fault: around the token timeout, the lease and the watchdog's deadline, or until all faults end."""
+DAEMON_FAULTS = (
+    *("daemon-killed", "daemon-killed", "daemon-restarted", "daemon-restarted", "daemon-crashes", "daemon-paused"),
+    *("daemon-stays-away", "daemon-stopped-twice"),
+)
+HANG_MS = (3000, 9000, 16_000, 24_000, 32_000)
+DELAYS_MS = (30, 300, 2000, 6000, 12_000, 25_000)
+"""A delay is drawn up to one of these bounds, so that races of milliseconds are as likely as races with a deadline."""
+
+
+@dataclass(frozen=True, slots=True)
+class Aim:
+    """The random choices of one run. Node 1 is the master, and `victim` is the node that the faults hit."""
+
+    dice: Random
+    nodes: Sequence[NodeId]
+    victim: NodeId
+
+    def delay(self) -> int:
+        return self.dice.randint(0, self.dice.choice(DELAYS_MS))
+
+    def other(self) -> NodeId:
+        return self.dice.choice([node for node in self.nodes if node != self.victim])
+
+    def fault(self, at: int, name: str, when: str | None = None) -> Entry:
+        """Return a fault of the victim with its usual arguments and durations."""
+        fault = ALL_FAULTS[name]
+        lasts = self.dice.choice(fault.lasts) if fault.lasts else None
+        return Entry(at, name, f"n{self.victim}", fault.words(self.dice, self.nodes), lasts, when)
+
+    def link(self, at: int, when: str | None = None) -> Entry:
+        return Entry(at, self.dice.choice(LINK_FAULTS), f"n{self.victim}", (), self.dice.choice(LINK_MS), when)
+
+    def hang(self, at: int, node: NodeId, *calls: str) -> Entry:
+        """Return a fault that makes these calls of a node hang or fail."""
+        return Entry(at, "vm-hangs", f"n{node}", calls, self.dice.choice(HANG_MS))
+
+    def pair(self, at: int, moments: Sequence[str | None], faults: Sequence[str] = DAEMON_FAULTS) -> Iterator[Entry]:
+        """Yield a link fault and a daemon fault in either order. The first waits for one of the conditions `moments`."""
+        dice = self.dice
+        first, second = (at, dice.choice(moments)), (at + self.delay(), dice.choice([None, None, dice.choice(moments)]))
+        link, daemon = dice.sample((first, second), 2)
+        yield self.link(*link)
+        yield self.fault(daemon[0], dice.choice(faults), daemon[1])
+
+
+def _created(name: str, node: NodeId, at: int = CREATED_MS) -> Entry:
+    return Entry(at, "vm-created", f"n{node}", (name,))
+
+
+def _migration(aim: Aim) -> Iterator[Entry]:
+    """A VM moves from or to the victim. A call on either side may be slow, and the migration may outlive a cut of the ring."""
+    dice = aim.dice
+    source, target = dice.sample((aim.victim, aim.other()), 2)
+    yield _created("v1", source)
+    if dice.random() < 0.7:
+        yield Entry(0, "migration-network", "n1")
+    if dice.random() < 0.4:
+        yield aim.hang(
+            BEGIN_MS + dice.choice((0, 0, 1000)), source, dice.choice(("vm-migrate", "vm-migrate", "vm-migrate-halves"))
+        )
+    if dice.random() < 0.3:
+        yield aim.hang(BEGIN_MS, dice.choice((source, target)), dice.choice(("vm-resume", "vm-suspend", "vm-stop", "vm-mark")))
+    yield Entry(BEGIN_MS, "operator-moves", "n1", ("v1", f"n{target}", dice.choice(("live",) * 5 + ("cold",))))
+    yield from aim.pair(BEGIN_MS + dice.choice((0, 0, aim.delay() // 3)), (None, "vm-leaving", "vm-half-here", "vm-coming"))
+
+
+def _adoption(aim: Aim) -> Iterator[Entry]:
+    """A user creates a VM on the victim, which may be unable to store the VM's row or label."""
+    dice, node = aim.dice, f"n{aim.victim}"
+    if dice.random() < 0.7:
+        yield aim.hang(BEGIN_MS - 100, aim.victim, *dice.choice((("store",), ("vm-mark",), ("store", "vm-mark"))))
+    if dice.random() < 0.3:
+        yield Entry(BEGIN_MS - 100, "memory-full", node, (), dice.choice(HANG_MS))
+    yield _created("v1", aim.victim, BEGIN_MS)
+    yield from aim.pair(BEGIN_MS + dice.choice((0, aim.delay())), (None, None, "entries-on-the-wire", "recording"))
+    if dice.random() < 0.5:
+        yield Entry(BEGIN_MS + aim.delay(), "vm-hidden", node, ("v1",))
+
+
+def _restart(aim: Aim) -> Iterator[Entry]:
+    """The victim is cut off with its VM, and its daemon is restarted. It may have returned briefly, and begun to resume."""
+    dice, now = aim.dice, BEGIN_MS
+    yield _created("v1", aim.victim)
+    if dice.random() < 0.5:
+        yield Entry(now, "cut", f"n{aim.victim}", (), 6000)
+        now += 6000
+        yield aim.hang(now - 100, aim.victim, "vm-resume")
+        now += dice.randint(0, 3000)
+    yield Entry(now, "cut", f"n{aim.victim}", (), dice.choice(LINK_MS[3:]))
+    for _ in range(dice.choice((1, 1, 2, 3))):
+        now += aim.delay()
+        yield aim.fault(now, dice.choice(DAEMON_FAULTS), dice.choice((None, None, None, "vm-going")))
+    if dice.random() < 0.4:
+        yield aim.hang(
+            BEGIN_MS + aim.delay(), aim.victim, dice.choice(("vm-suspend", "vm-suspend-fails", "vm-stop", "vm-mark"))
+        )
+
+
+def _service(aim: Aim) -> Iterator[Entry]:
+    """The victim is the master or becomes master. Its service may be slow to stop, and a kill may fail."""
+    dice = aim.dice
+    if aim.victim != 1 or dice.random() < 0.3:
+        heir = aim.victim if aim.victim != 1 else aim.other()
+        yield Entry(BEGIN_MS, "operator", "n1", ("edit", f"n{heir}", "90"))
+    if dice.random() < 0.6:
+        yield aim.fault(BEGIN_MS - 1000, dice.choice(("service-stops-slowly", "service-stops-slowly", "service-not-killable")))
+    if dice.random() < 0.4:
+        yield aim.fault(BEGIN_MS, "kills-fail")
+    moments = (None, None, None, "service-starting", "service-stopping", "no-service-yet", "lease-ending")
+    yield from aim.pair(BEGIN_MS + dice.choice((0, aim.delay())), moments, (*DAEMON_FAULTS, "poisoned"))
+
+
+AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
+    "migration": _migration,
+    "adoption": _adoption,
+    "restart": _restart,
+    "service": _service,
+}
+"""The generators, by the name that `scripts/sim --aim` takes."""
+
+
+def draw(name: str, seed: int) -> Plan:
+    """Generate the run of this seed for the generator `name`."""
+    dice = Random(f"{name} {seed}")
+    nodes = [NodeId(number) for number in range(1, dice.choice((3, 3, 3, 3, 3, 4, 5)) + 1)]
+    victim = dice.choice([nodes[0]] * 4 * (name == "service") + nodes)
+    words = (*dice.choice(FENCING), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
+    database = name == "service" and dice.random() < 0.4
+    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database))
+    entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim))]
+    ends = BEGIN_MS + dice.choice(FAULTS_MS)
+    return Plan(
+        seed=seed,
+        options=options,
+        priorities=tuple(60 - 10 * node for node in nodes),
+        replication=("on",) * len(nodes),
+        quorum_first=dice.random() < 0.3,
+        boots=tuple((0, node) for node in nodes),
+        weights=(),
+        entries=tuple(each for each in entries if each.at < ends),
+        ends=ends,
+        vms=words,
+    )

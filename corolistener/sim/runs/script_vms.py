@@ -1,0 +1,257 @@
+"""Story commands for VMs, hypervisors, watchdogs and fence agents, and for requests of operators."""
+
+from collections.abc import Callable
+
+from corolistener.core.protocol.actions import (
+    CancelFence,
+    EditVm,
+    Fence,
+    KeepDefinitions,
+    KillNode,
+    MarkVm,
+    MigrateVm,
+    ReadDefinition,
+    ResumeVm,
+    ShutDownVm,
+    StartCorosync,
+    StartVm,
+    StopCorosync,
+    StopVm,
+    SuspendVm,
+    TellExpected,
+    TicketedAction,
+)
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.requests import (
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    OperatorRequest,
+    Policy,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
+)
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.faults.cold_start import cold_start
+from corolistener.sim.faults.identity import IDENTITY_FAULTS
+from corolistener.sim.faults.ledger import goes_back
+from corolistener.sim.machine.agents import Manner
+from corolistener.sim.runs import cluster
+from corolistener.sim.world.vms import STORAGE, VmWorld, read_options, read_vm, span_ms
+from corolistener.sim.world.world import World
+from corolistener.wire import former
+
+LATE_MS = 1000
+HIDDEN_OF_VMS = {
+    NoteCode.VM_CHOSEN,
+    NoteCode.VM_STARTED,
+    NoteCode.VM_RESUMED,
+    NoteCode.VM_SUSPENDED,
+    NoteCode.VM_STOPPED,
+    NoteCode.VM_SHUT_DOWN,
+    NoteCode.FENCING,
+}
+
+
+def shown_vm(action: TicketedAction) -> str | None:
+    """Format a VM action for a story's output. Returns '' for other actions, and None if stories omit the action."""
+    match action:
+        case StartVm():
+            return f"StartVm({action.vm.name}, generation={action.generation}, {action.reason.value})"
+        case ResumeVm() | SuspendVm() | StopVm():
+            return f"{type(action).__name__}({action.name}, {action.reason.value})"
+        case MigrateVm():
+            return f"MigrateVm({action.name}, to=n{action.to})"
+        case ShutDownVm():
+            return f"ShutDownVm({action.name}, {action.reason.value})"
+        case EditVm():
+            return f"EditVm({action.name})"
+        case MarkVm() | KeepDefinitions() | ReadDefinition():
+            return None
+        case Fence():
+            return f"Fence(n{action.node})"
+        case CancelFence() | KillNode():
+            return f"{type(action).__name__}(n{action.node})"
+        case TellExpected():
+            return f"TellExpected({action.votes})"
+        case StopCorosync() | StartCorosync():
+            return f"{type(action).__name__}()"
+        case _:
+            pass
+    return ""
+
+
+class VmVerbs:
+    """The commands of `Teller` that concern VMs."""
+
+    world: World | None
+    extra: list[str]
+
+    @property
+    def vm_world(self) -> VmWorld:
+        if self.world is None or self.world.vm_world is None:
+            raise ValueError("VMs are not enabled: add the command `vms` after `nodes`")
+        return self.world.vm_world
+
+    def do_vms(self, *words: str) -> None:
+        """Enable VMs in the simulated cluster.
+
+        `vms [watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N]`
+        """
+        assert self.world is not None
+        cluster.plug_in(self.world, read_options(words))
+
+    def do_vm(self, verb: str, *words: str) -> None:
+        """Simulate a user's action on VMs.
+
+        - `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`
+        - `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`
+
+        `vanish` destroys the VM. The VM disappears from the hypervisor's list at once, but the event with the cause arrives 1 s
+        later.
+        """
+        options = [word for word in words if "=" in word]
+        plain = [word for word in words if "=" not in word]
+        at = plain.index("on") if "on" in plain else len(plain)
+        node = _node(plain[at + 1]) if at < len(plain) else None
+        for name in map(VmName, plain[:at]):
+            if verb == "create":
+                assert node is not None
+                self.vm_world.create(read_vm(name, options), node)
+            else:
+                self._by_hand(verb, name, node)
+
+    def _by_hand(self, verb: str, name: VmName, node: NodeId | None) -> None:
+        vm_world = self.vm_world
+        if verb == "stop":
+            vm_world.shut_down(name)
+            return
+        if node is None:
+            raise ValueError(f"vm {verb} NAME on NODE")
+        match verb:
+            case "start":
+                vm_world.start(name, node)
+            case "suspend":
+                vm_world.suspend(name)
+            case "destroy":
+                vm_world.nodes[node].hypervisor.end_by_hand(name)
+            case "crash":
+                vm_world.users.crashes(name, vm_world.world.heap.now)
+                vm_world.nodes[node].hypervisor.end_by_hand(name, by_user=False)
+            case "vanish":
+                vm_world.shut_down(name, LATE_MS)
+            case _:
+                raise ValueError(f"nobody can {verb!r} a vm")
+
+    def do_hypervisor(self, name: str, state: str) -> None:
+        """Stop or start a node's hypervisor: `hypervisor n1 stop|start`."""
+        if state not in ("stop", "start"):
+            raise ValueError("a hypervisor can stop or start")
+        self.vm_world.stop_hypervisor(_node(name)) if state == "stop" else self.vm_world.start_hypervisor(_node(name))
+
+    def do_agent(self, name: str, *words: str) -> None:
+        """Set how the fence agent for a node behaves: `agent n3 works|fails|hangs|times-out [3s]`."""
+        agent = self.vm_world.nodes[_node(name)].agent
+        agent.manner = Manner(words[0])
+        agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
+
+    def do_watchdog(self, name: str, state: str) -> None:
+        """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
+        cluster relies on the reset."""
+        self.vm_world.nodes[_node(name)].watchdog.works = state == "works"
+
+    def do_storage(self, name: str, state: str) -> None:
+        """Remove or restore a node's access to the shared storage: `storage n1 lost|back`."""
+        storages = self.vm_world.nodes[_node(name)].hypervisor.storages
+        storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
+
+    def do_lacks(self, name: str, *needs: str) -> None:
+        """Set the resources that are missing on this node: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
+        self.vm_world.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
+        self.vm_world.measure(_node(name))
+
+    def do_memory(self, name: str, state: str) -> None:
+        """Fill or free the disk that stores the ledger: `memory n1 full|room`."""
+        assert self.world is not None
+        self.world.machines[_node(name)].memory.full = state == "full"
+
+    def do_fence(self, *words: str) -> None:
+        """Confirm as an operator that a node is off. `fence --confirm n3 at n1` sends the confirmation about n3 to n1."""
+        flag, node, _, at = words
+        if flag != "--confirm":
+            raise ValueError("fence --confirm NODE at NODE")
+        self.vm_world.confirm(_node(at), _node(node))
+
+    def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
+        """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
+        `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain]`, `order n1 readmit n3`,
+        `order n1 fence n3`."""
+        node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
+        requests: dict[str, Callable[[], OperatorRequest]] = {
+            "move": lambda: MoveRequest(VmName(what), node, "cold" not in words),
+            "start": lambda: StartRequest(VmName(what), node),
+            "stop": lambda: StopRequest(VmName(what), "force" in words),
+            "policy": lambda: PolicyRequest(VmName(what), Policy(priority=int(words[0].removeprefix("priority=")))),
+            "maintenance": lambda: MaintenanceRequest(_node(what), drain="drain" in words),
+            "readmit": lambda: MaintenanceRequest(_node(what), on=False),
+            "fence": lambda: FenceRequest(_node(what)),
+            "forget": lambda: ForgetRequest(VmName(what)),
+        }
+        verb = former.ORDERS.get(verb, verb)
+        if verb not in requests:
+            raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
+        self.vm_world.request(_node(name), requests[verb]())
+
+    def do_cold_start(self, *words: str) -> None:
+        """Cut the power of all nodes and restore it: `cold-start n1 n2 n3+8000`, where n3 needs 8 s longer to boot. With
+        `n3+8000+2000` its daemon starts 2 s after its corosync."""
+        assert self.world is not None
+        back = cold_start(self.world, NodeId(0), words)
+        back()
+
+    def do_identity(self, fault: str, name: str, *words: str) -> None:
+        """Change the identity of a VM permanently: `identity vm-hidden n3 VM` and so on (sim/faults/identity)."""
+        assert self.world is not None
+        IDENTITY_FAULTS[fault].strike(self.world, _node(name), words)
+
+    def do_panic(self, name: str, *reason: str) -> None:
+        self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason))
+
+    def do_recover(self, name: str, *words: str) -> None:
+        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open, using only the available replicas."""
+        if words == ("ledger",):
+            self.vm_world.open_ledger(_node(name))
+        else:
+            self.vm_world.alarm(_node(name), calm=True)
+
+    def do_store(self, name: str, *words: str) -> None:
+        """Cut the node's power and replace its ledger file: `store n1 backup 5`, `... snapshot 1`, `... clone n2`, `... another
+        cluster`."""
+        assert self.world is not None
+        if goes_back(self.world, _node(name), words) is None:
+            raise ValueError("the ledger file cannot be replaced: no suitable copy exists, or too few other disks are intact")
+
+    def show_vms(self) -> None:
+        """Show one line for each VM: its placement, and the instances that really exist."""
+        ledger = self.vm_world.newest()
+        names = sorted({*self.vm_world.users.vms, *ledger.placements})
+        for name in names:
+            row = ledger.placements.get(name)
+            where = "in nobody's care" if row is None else f"placed on n{row.node} generation={row.generation}"
+            if row is not None:
+                where += f" moves to n{row.to}" * bool(row.to)
+                where += " shut down" * (not row.on) + f" frozen: {row.frozen}" * bool(row.frozen)
+            instances = [
+                f"{'runs' if instance.running else 'suspended'} on n{node} generation={instance.generation}"
+                for node, at in sorted(self.vm_world.nodes.items())
+                if (instance := at.hypervisor.instances.get(name)) is not None
+            ]
+            self.extra.append(f"{name}: {where}; {', '.join(instances) or 'no instance'}")
+
+
+def _node(name: str) -> NodeId:
+    if not name.removeprefix("n").isdigit():
+        raise ValueError(f"{name!r} is no node: they are n1, n2 ...")
+    return NodeId(int(name.removeprefix("n")))

@@ -1,0 +1,371 @@
+"""Generates a whole random run from one seed: a cluster, its timing and a list of faults. At the end of the run all faults are
+cleared, and the cluster must settle.
+
+The plan is complete before the run begins, and the simulation uses a separate random generator. So removing faults from a plan
+does not change the rest of the plan. `shrink` depends on this property.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields, replace
+from random import Random
+
+from corolistener.core.model.config import OnTakeover, Serving, Timing
+from corolistener.core.protocol.events import DeviceCame
+from corolistener.ids import NodeId
+from corolistener.sim.checkers import checker
+from corolistener.sim.corosync.votequorum import QuorumOptions
+from corolistener.sim.faults import daemon, nodelist, service
+from corolistener.sim.faults.conditions import CONDITIONS
+from corolistener.sim.faults.fault import Fault
+from corolistener.sim.faults.identity import IDENTITY_FAULTS
+from corolistener.sim.faults.nodelist import draw_lists
+from corolistener.sim.faults.processes import other_processes
+from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, FAULTS, IT, MASTER, MORE_FAULTS, Entry, entry, inject
+from corolistener.sim.faults.user import extra_faults
+from corolistener.sim.faults.vms import VM_FAULTS
+from corolistener.sim.runs import cluster
+from corolistener.sim.runs.episodes import episodes
+from corolistener.sim.runs.seeds_vms import draw_vms
+from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
+from corolistener.sim.world import accounts, corosync_lane
+from corolistener.sim.world.vms import read_options
+from corolistener.sim.world.world import Options, Predicate, World
+
+NODES_LEAST, NODES_MOST = 2, 9
+FAULTS_MS = 60_000
+HEALED_MS = 150_000
+STEADY_MS = 6_000
+CREATING_MS = 6_000
+LONGER = 0.25
+"""In runs with VMs, this fraction of the faults lasts five times as long as usual. Otherwise few faults would outlast the
+timeouts for lost nodes, which are longer than the other timeouts."""
+PAUSES_MS = (0, 1, 2, 20, 150, 300, 1000, 2500, 4000, 9000)
+PACES = (1, 1, 4, 12, 12)
+"""Multipliers for the interval between faults in runs with VMs. Longer intervals let slow operations finish."""
+SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
+"""Each run enables only a fraction of all fault kinds (swarm testing), and picks that fraction from these values. Some bugs
+appear only if the same kind of fault occurs three times in a row. That is unlikely with all seventy kinds enabled, but likely
+with only a few."""
+TIMINGS = ((500, 5130), (500, 5130), (500, 5130), (200, 3000), (1000, 8000))
+"""Pairs of heartbeat_ms and lease_ms that safety.md allows."""
+RECONCILE_MS = (90_000, 15_000, 5000, 1000)
+START_GRACE_MS = (60_000, 20_000, 20_000, 5000)
+CONDITIONAL = 0.25
+INSTALLED = 0.1
+"""The fraction of runs in which the daemons are installed on nodes that already run VMs."""
+GOES_BACK = "store-goes-back"
+"""The name of the fault that rolls a ledger file back.
+
+The fault is not used if nodes stay off, if the nodelist changes, or if votes are unequal. In such runs, one rollback may leave
+no majority of intact disks. The cluster would then correctly wait for an operator.
+"""
+IDENTITIES = 0.35
+"""The fraction of runs in which users and administrators change the identity of VMs."""
+OUTAGES = ("", "", "power-off", "cut")
+"""The last fault of a run. The other faults are so frequent that few of them outlast the deadline of a takeover."""
+NOTICED_MS, OUTAGE_MS = 6000, 300_000
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """A generated run. `weights`: the relative probabilities of its faults. `boots`: when each node is powered on, in ms."""
+
+    seed: int
+    options: Options
+    priorities: tuple[int | None, ...]
+    replication: tuple[str, ...]
+    quorum_first: bool
+    boots: tuple[tuple[int, NodeId], ...]
+    weights: tuple[tuple[str, int], ...]
+    entries: tuple[Entry, ...]
+    ends: int
+    """The simulated time at which all faults are cleared, in ms."""
+    vms: tuple[str, ...] = ()
+    """The arguments of the story command `vms`; empty if the run has no VMs."""
+    absent: tuple[NodeId, ...] = ()
+    """Nodes that stay off at the end of the run. Their VMs must run elsewhere."""
+    later: tuple[NodeId, ...] = ()
+    """Nodes that are missing from the initial corosync.conf and are added during the run."""
+    outage: str = ""
+    """The fault that hits the master after the cluster has settled, and never ends; '' if the run ends without one."""
+
+    def head(self) -> list[str]:
+        """Return lines of text that describe the plan without its faults."""
+        return [
+            f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then all heals",
+            *self._world(),
+            *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
+        ]
+
+    def story(self, reason: str) -> str:
+        """Return the same run as a story for `corolistener simulate FILE`."""
+        absent = "".join(f" n{node}" for node in self.absent)
+        ends = [f"until {self.ends}ms", f"heal-everything{absent}", f"settle-for-good{absent}"]
+        ends += [f"outage {self.outage}"] * bool(self.outage)
+        return "\n".join(
+            [*(f"# {line}" for line in reason.splitlines()), "", *self._world(), *map(str, self.entries), *ends, ""]
+        )
+
+    def _world(self) -> list[str]:
+        o = self.options
+        changed = [field for field in fields(Timing) if getattr(o.timing, field.name) != field.default]
+        words = [
+            "priority=" + ",".join("-" if priority is None else str(priority) for priority in self.priorities),
+            "replication=" + ",".join(self.replication),
+            f"seed={self.seed}",
+            *(f"{field.name}={getattr(o.timing, field.name)}" for field in changed),
+            *["keep"] * (o.on_takeover is OnTakeover.KEEP),
+            *["database"] * o.database,
+            *["postgresql"] * o.serving.promotes,
+            *["manager"] * o.serving.relocates,
+            *["two_node"] * o.two_node,
+            *o.quorum.words(),
+            *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
+        ]
+        return [
+            f"nodes {len(self.priorities)} {' '.join(words)}",
+            *[f"vms {' '.join(self.vms)}"] * bool(self.vms),
+            *["quorum-first"] * self.quorum_first,
+            *(f"power-at {when}ms n{node}" for when, node in self.boots),
+        ]
+
+
+def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = FAULTS_MS, vms: int = 0) -> Plan:
+    """Generate a run from a seed, with at most `vms` VMs. `nodes` is the minimum and maximum node count, within 2 to 9."""
+    dice = Random(seed)
+    count = dice.randint(*nodes)
+    options = _options(dice, count)
+    priorities = tuple(dice.choice((None, 10, 20, 30, 40, 50)) for _ in range(count))
+    replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
+    names = [NodeId(number) for number in range(1, count + 1)]
+    boots, now = _boots(dice, names)
+    now_first, faults = now, {**FAULTS, **VM_FAULTS, **MORE_FAULTS} if vms else FAULTS
+    weights = _weights(dice, faults)
+    quorum_first, ends = dice.random() < 0.3, now + faults_ms
+    entries: list[Entry] = []
+    conditions, words, absent, pace = CONDITIONS, tuple[str, ...](), tuple[NodeId, ...](), 1
+    if vms:
+        drawn = draw_vms(dice, vms, names, now, ends)
+        entries += drawn.created
+        now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, ALL_CONDITIONS
+        absent, pace = drawn.absent, dice.choice(PACES)
+        entries += episodes(dice, names, now, ends, drawn.excluded)
+        options.vms = read_options(words)
+        options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
+        weights = _without(weights, drawn.excluded)
+    while now < ends:
+        fault = _entry(dice, now, weights, names, conditions)
+        entries.append(_sometimes_longer(dice, fault) if vms else fault)
+        now += dice.choice(PAUSES_MS) * pace
+    if not options.two_node:
+        options.quorum, more = draw_votes(seed, names, now_first, ends)
+        entries += more
+        absent = absent if may_stay_off(options.quorum, names, absent) else ()
+    if vms:  # these values are drawn last, so that existing seeds still produce the same earlier values
+        reconcile_ms = dice.choice(RECONCILE_MS)
+        options.timing = replace(options.timing, reconcile_ms=reconcile_ms, start_grace_ms=dice.choice(START_GRACE_MS))
+        if dice.random() < INSTALLED:
+            entries += _installation(dice, seed, boots, entries, now, drawn.excluded)
+        if dice.random() < IDENTITIES:
+            entries += _identities(dice, names, ends - faults_ms, ends, drawn.excluded)
+        entries += [Entry(*each) for each in extra_faults(seed, names, ends - faults_ms, ends)]
+    entries += [Entry(*each) for each in other_processes(seed, names, now_first, ends, "suspend" in " ".join(words))]
+    plan = Plan(
+        seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
+    )
+    return replace(_with_list_changes(plan, names, now_first), outage=Random(f"outage {seed}").choice(OUTAGES))
+
+
+def _options(dice: Random, count: int) -> Options:
+    """Generate the basic options of a cluster with `count` nodes."""
+    return Options(
+        timing=_timing(dice),
+        on_takeover=dice.choice((OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.KEEP)),
+        database=dice.random() < 0.3,
+        two_node=count == 2 and dice.random() < 0.5,
+    )
+
+
+def _boots(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
+    """Return when each node is powered on, and the time at which faults may begin."""
+    boots, now = [], 0
+    for node in dice.sample(nodes, len(nodes)):
+        boots.append((now, node))
+        now += dice.choice((0, 0, 10, 700, 5000))
+    return boots, now + dice.choice((50, 500, 4000, 12_000))
+
+
+def _without(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
+    """Set the weights of the excluded faults to 0. If no fault remains, use only `cut`."""
+    left = tuple((name, weight * (name not in excluded)) for name, weight in weights)
+    return left if any(weight for _, weight in left) else (("cut", 1),)
+
+
+def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
+    """Make the fault last five times as long, with the probability LONGER."""
+    return replace(entry, lasts=entry.lasts * 5) if entry.lasts is not None and dice.random() < LONGER else entry
+
+
+def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
+    """Add nodelist changes to the plan. Drop rollbacks and permanent outages if the ledger could lose its majority."""
+    options, entries, absent = plan.options, list(plan.entries), plan.absent
+    plain = not options.two_node and options.quorum == QuorumOptions()
+    later, comings = draw_lists(plan.seed, nodes, now, plan.ends) if plain else ((), [])
+    young = bool(comings) or any(each.fault == "daemon-installed" for each in entries)
+    if young or options.quorum.votes:
+        entries = [each for each in entries if each.fault != GOES_BACK] + [Entry(*each) for each in comings]
+    if young or any(each.fault == GOES_BACK for each in entries):
+        absent = ()
+    return replace(plan, entries=tuple(entries), absent=absent, later=later)
+
+
+def _installation(
+    dice: Random, seed: int, boots: list[tuple[int, NodeId]], entries: list[Entry], now: int, excluded: frozenset[str]
+) -> list[Entry]:
+    created = min((each.at for each in entries if each.fault == "vm-created"), default=now) + CREATING_MS // 2
+    found = [Entry(*each) for each in daemon.installation(dice, boots, created)]
+    begun = [(each.at, each.target) for each in found if each.fault == "daemon-installed"]
+    killed = [] if "daemon-killed" in excluded else daemon.first_words(Random(f"first words {seed}"), begun)
+    return [*found, *(Entry(*each) for each in killed)]
+
+
+def _weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int], ...]:
+    share = dice.choice(SHARES)
+    drawn = tuple((name, each.weight * dice.choice((1, 1, 1, 3)) * (dice.random() < share)) for name, each in faults.items())
+    return drawn if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
+
+
+def _timing(dice: Random) -> Timing:
+    heartbeat_ms, lease_ms = dice.choice(TIMINGS)
+    return Timing(heartbeat_ms=heartbeat_ms, lease_ms=lease_ms, restart_ms=dice.choice((5000, 5000, 3000)))
+
+
+def _entry(
+    dice: Random, now: int, weights: tuple[tuple[str, int], ...], nodes: list[NodeId], conditions: Mapping[str, Predicate]
+) -> Entry:
+    """Generate a random fault. Half of all faults hit the master; a quarter are triggered by a condition."""
+    name = dice.choices([name for name, _ in weights], [weight for _, weight in weights])[0]
+    fault, node = ALL_FAULTS[name], f"n{dice.choice(nodes)}"
+    when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
+    target = f"{MASTER}|{node}" if dice.random() < 0.5 else IT if when is not None else node
+    lasts = dice.choice(fault.lasts) if fault.lasts else None
+    return Entry(now, name, target, fault.words(dice, nodes), lasts, when)
+
+
+def _identities(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
+    """Generate a few faults that change VM identities. The fault `vm-hidden` restarts a daemon, so it is omitted if `excluded`
+    contains the faults that kill daemons."""
+    barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
+    weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
+    return [_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
+
+
+class Played:
+    """The execution of a plan.
+
+    - `world`: the simulated cluster, which can be inspected after the run.
+    - `violation`: the time and description of the violation, or None.
+    - `error`: the exception that ended the run, or None.
+    """
+
+    def __init__(self, plan: Plan) -> None:
+        self.plan = plan
+        self.violation: str | None = None
+        self.error: Exception | None = None
+        self.world: World = cluster.world(plan.priorities, replace(plan.options), plan.replication, plan.seed, plan.later)
+        self.world.totem.quorum_first = plan.quorum_first
+
+    def play(self) -> None:
+        """Play the plan to its end or to the first violation. Any exception is re-raised as checkers.Violated, with the
+        simulated time in the message."""
+        try:
+            for when, node in self.plan.boots:
+                self.world.heap.at(when, lambda node=node: self.world.power_on(node))  # type: ignore[misc]
+            for fault in self.plan.entries:
+                inject(self.world, fault)
+            self.world.heap.run(self.plan.ends)
+            absent = () if accounts.irreplaceable(self.world, self.plan.absent) else self.plan.absent
+            heal(self.world, absent)
+            settle(self.world, absent)
+            if self.plan.outage:
+                outage(self.world, self.plan.outage)
+        except Exception as error:
+            said = str(error) if isinstance(error, checker.Violated) else f"{type(error).__name__}: {error}"
+            self.violation, self.error = f"at {self.world.heap.now} ms: {said}", error
+            raise checker.Violated(self.violation) from error
+
+
+def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
+    """Clear all faults, start all nodes except the `absent` ones, and discard faults that have not been triggered yet."""
+    world.moments.clear()
+    world.totem.arbiter.work(True)
+    world.totem.crossing = False
+    for node in sorted(world.totem.strangers):
+        world.totem.strangers.discard(node)
+        world.stop_corosync(node)
+    world.totem.cut([])
+    corosync_lane.hush(world, [])
+    world.totem.mend()
+    for node, machine in world.machines.items():
+        machine.disk.full = machine.disk.refused = machine.reload_refused = False
+        machine.hung.clear()
+        service.restore(world, node)
+        if world.vm_world is not None:
+            world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
+        if not machine.device:
+            machine.device = True
+            world.observe(node, DeviceCame())
+        world.freeze(node, False)
+        if node in absent:
+            world.power_off(node)
+            continue
+        world.power_on(node)
+        world.start_corosync(node)
+        world.start_daemon(node)
+        daemon.see(world, node)
+    if world.vm_world is not None:
+        world.vm_world.heal()
+    world.changed()  # the checkers must see the repaired ring, even if another ring soon replaces it
+
+
+def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
+    """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
+    steady, asked = 0, world.heap.now
+    why: str | None = "not looked"
+    for _ in range(HEALED_MS // 500):
+        world.pass_time(500)
+        if world.vm_world is not None:
+            world.vm_world.keep_up(absent)
+        for node in world.machines:  # as systemd would, restart corosync and the daemon if they have exited
+            world.start_corosync(node)
+            world.start_daemon(node)
+        if world.heap.now - asked >= nodelist.AGAIN_MS:
+            asked = world.heap.now
+            for node in nodelist.outside(world):
+                if node not in absent:
+                    nodelist.join(world, node)
+        why = checker.unsettled(world, partly=bool(absent)) or checker.undone(world, absent)
+        steady = 0 if why is not None else steady + 500
+        if steady >= STEADY_MS:
+            return
+    raise checker.Violated(f"did not settle: {why}")
+
+
+def outage(world: World, fault: str) -> None:
+    """Hit the master with a fault that never ends. Wait until the other nodes have taken over, if they can."""
+    inject(world, entry(f"at {world.heap.now}ms {fault} {MASTER}|n1"))
+    world.pass_time(NOTICED_MS)
+    for _ in range(OUTAGE_MS // 500):
+        if not world.checker.progress.owed:
+            return
+        world.pass_time(500)
+
+
+def play(plan: Plan) -> Played:
+    """Run a plan. If a rule is violated, the result's field `violation` has the details."""
+    played = Played(plan)
+    try:
+        played.play()
+    except checker.Violated:
+        assert played.violation is not None
+    return played

@@ -1,0 +1,60 @@
+"""Simulates the cleanup program (cli/let_go), the service settings, and the check of whether a node can be master."""
+
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.config import Serving
+from corolistener.core.protocol.events import Departure, Probed
+from corolistener.core.protocol.messages import DutiesReleased
+from corolistener.ids import NodeId
+from corolistener.sim.corosync.rings import Item
+from corolistener.wire import ring as wire
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.world import World
+
+PROBE_MS = (2000, 100, 5000)
+LET_GO_PID = 80_000
+SAYING_MS = 30
+"""How long the cleanup program (cli/let_go) stays in the CPG group, in ms."""
+
+
+def let_go(world: "World", node: NodeId) -> None:
+    """Simulate cli/let_go after a daemon's final exit: release cloud IP, locks and service, and inform the other nodes."""
+    machine = world.machines[node]
+    if not machine.powered or not machine.barred or node in world.daemons:
+        return
+    world.tell(node, "lets go")
+    machine.let_go()
+    world.changed()
+    if node not in world.totem.nodes:
+        return
+    corosync = world.totem.nodes[node]
+    # The program has a connection of its own. Its exit must not disconnect a daemon that has started in the meantime.
+    world.totem.other(Item(node, life=-1, pid=LET_GO_PID))
+    world.totem.other(Item(node, wire.encode(DutiesReleased(LET_GO_PID)), pid=LET_GO_PID))
+
+    def leave() -> None:
+        if world.totem.nodes.get(node) is corosync:
+            world.totem.other(Item(node, reason=Departure.LEAVE, pid=LET_GO_PID))
+
+    world.heap.after(SAYING_MS, leave)
+
+
+def serve(world: "World", node: NodeId, serving: Serving) -> None:
+    """Change the settings of the service on this node."""
+    world.serving[node] = serving
+    if node in world.daemons:
+        world.configure(node, serving=serving)
+
+
+def probe_later(world: "World", node: NodeId) -> None:
+    """Schedule the daemon's check of whether this node is able to become master."""
+    daemon, machine = world.daemons.get(node), world.machines[node]
+
+    def look() -> None:
+        if daemon is not None and world.daemons.get(node) is daemon:
+            daemon.take(Probed(machine.problems(world.options.cloud is not None)))
+
+    if not machine.problems(world.options.cloud is not None):
+        machine.able_since = world.heap.now
+    world.heap.after(world.chance.vary(*PROBE_MS), look)

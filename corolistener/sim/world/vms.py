@@ -1,0 +1,497 @@
+"""The VM-related components of a simulated cluster: hypervisors, watchdogs, fence agents, and the users who own the VMs.
+
+These components exist only if `VmOptions` are given. `wanted` records which VMs should be running according to their users, and
+the checkers compare the cluster's state with that record.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from corolistener.core.model.config import Config, EvictionPolicy, OnShutdown, ProofKind, VmConfig
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.needs import stored
+from corolistener.core.model.rows import Ledger
+from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.protocol.actions import (
+    CancelFence,
+    DisarmWatchdog,
+    EditVm,
+    FeedWatchdog,
+    Fence,
+    MarkVm,
+    MigrateVm,
+    ResumeVm,
+    ShutDownVm,
+    StartVm,
+    StopVm,
+    SuspendVm,
+    SwitchWatchdog,
+    TicketedAction,
+)
+from corolistener.core.protocol.events import (
+    AlarmAsked,
+    ConfirmAsked,
+    DefinitionsListed,
+    Event,
+    LedgerAsked,
+    Outcome,
+    RequestMade,
+    Result,
+    WatchdogArmed,
+)
+from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
+from corolistener.engine.ports import Cancel, Effect, Finish
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.machine.agents import Agent, Manner
+from corolistener.sim.machine.executions import Executions
+from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.machine.identity import put_right
+from corolistener.sim.machine.instances import known_as, uuid_of
+from corolistener.sim.machine.machines import Port
+from corolistener.sim.machine.watchdog import Watchdog
+from corolistener.sim.world import settings, vm_changes
+from corolistener.sim.world.settings import Said
+from corolistener.sim.world.users import Down, Rest, Users
+
+if TYPE_CHECKING:
+    from corolistener.sim.world.world import Daemon, World
+
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "fence", "watchdog")
+GIB = 1024 * 1024
+NOTICED_MS = 200
+"""The time within which a daemon receives the events of its hypervisor."""
+STORAGE = "shared"
+LEFT_OFF_MS = 15_000
+"""The minimum time before an operator switches a machine on again. A running fence agent can finish in this time."""
+
+
+@dataclass(frozen=True, slots=True)
+class VmOptions:
+    """The VM options that all nodes share.
+
+    - `watchdog_ms`: the watchdog timeout, or 0 if the nodes have no watchdogs.
+    - `agents`: True if every node can fence every other node.
+    - `boots_after_ms`: the delay until a reset or fenced machine is powered on again, or None if it stays off.
+    - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
+    - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
+    - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
+    """
+
+    watchdog_ms: int = 10_000
+    agents: bool = False
+    proofs: tuple[ProofKind, ...] = VmConfig().proofs
+    boots_after_ms: int | None = 20_000
+    memory_kib: int = 64 * GIB
+    memories: tuple[tuple[NodeId, int], ...] = ()
+    cpus: int = 16
+    vm_limit: int | None = None
+    parallel_starts: int = 4
+    on_shutdown: OnShutdown = OnShutdown.MIGRATE
+    disallowed: EvictionPolicy = EvictionPolicy.KILL
+    locks: bool = False
+    """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
+    weak: str = ""
+    weak_watchdogs: bool = False
+
+    def memory_of(self, node: NodeId) -> int:
+        return dict(self.memories).get(node, self.memory_kib)
+
+
+@dataclass(slots=True)
+class Node:
+    """The VM-related components of one simulated machine."""
+
+    hypervisor: Hypervisor
+    watchdog: Watchdog
+    agent: Agent
+
+
+class VmWorld:
+    """The VM-related components of a simulated cluster."""
+
+    def __init__(self, world: "World", options: VmOptions) -> None:
+        self.world, self.options = world, options
+        self.executions = Executions()
+        self.users = Users()
+        self.nodes = {node: self._node(node) for node in world.machines}
+        self.off_since: dict[NodeId, int] = {}
+        self.said_off: dict[NodeId, int] = {}
+        self.maintenance: set[NodeId] = set()
+        self.unmeasured: set[NodeId] = set()
+        """Nodes whose hypervisor has not reported their capacity yet."""
+        self.to_fence: set[NodeId] = set()
+        """Nodes for which an operator requested a fence."""
+        self.lacks: dict[NodeId, frozenset[str]] = {}
+        """For each node, the missing resources that VM definitions may require, such as a network bridge."""
+        self.blind: set[NodeId] = set()
+        """Nodes that have no hypervisor configured."""
+        self.other_settings: dict[NodeId, Said] = {}
+        """Nodes whose settings differ from those of the other nodes."""
+        self.own_network = False  # True if migrations do not use the ring's network
+
+    def _node(self, node: NodeId) -> Node:
+        world = self.world
+        reach = partial(self._reach, node)
+        hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
+        hypervisor.storages.add(STORAGE)
+        hypervisor.locked = partial(self._locked, node)
+        return Node(
+            hypervisor,
+            Watchdog(world.heap, self.options.watchdog_ms, partial(self._reset, node, "the watchdog bites")),
+            Agent(node, world.heap, world.chance, partial(self._reset, node, "is switched off by its fence agent")),
+        )
+
+    def _reach(self, node: NodeId, other: NodeId, anyway: bool) -> Hypervisor | None:
+        there = other in self.nodes and self.world.machines[other].powered and self.nodes[other].hypervisor.answers
+        linked = self.own_network or self.world.totem.hears(node, other)
+        return self.nodes[other].hypervisor if (anyway and other in self.nodes) or (there and linked) else None
+
+    def _locked(self, node: NodeId, vm: Vm) -> bool:
+        """Return whether another machine holds the lock on the VM's image."""
+        others = [each.hypervisor.instances.get(vm.name) for other, each in self.nodes.items() if other != node]
+        there = (instance for instance in others if instance is not None and not instance.arriving)
+        return self.options.locks and any(instance.vm.is_same(vm.uuid) for instance in there)
+
+    def _reset(self, node: NodeId, why: str) -> None:
+        machine = self.world.machines[node]
+        if machine.powered:
+            self.world.tell(node, why)
+            self.world.power_off(node)
+        wait, boot = self.options.boots_after_ms, machine.boot
+        if wait is not None:
+            self.world.heap.after(wait, lambda: self.world.power_on(node) if machine.boot == boot else None)
+
+    # Methods that `World` calls
+
+    def vm_config_of(self, node: NodeId) -> VmConfig:
+        o = self.options
+        measured = Capacity(node, o.memory_of(node), o.cpus, frozenset({STORAGE}), vm_limit=o.vm_limit)
+        measured = replace(measured, lacks=self.lacks.get(node, frozenset()))
+        capacity = None if node in self.unmeasured | self.blind else measured
+        agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
+        vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
+        vms = replace(vms, weak=o.weak, weak_watchdogs=o.weak_watchdogs)
+        return replace(vms, **settings.vm_config_of(self.other_settings.get(node, ())))
+
+    def configured(self, config: Config) -> Config:
+        return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
+
+    def ports(self, daemon: "Daemon") -> dict[LaneKind, Effect]:
+        return {kind: Port(partial(self._begin, daemon), self.world.heap) for kind in VM_LANE_KINDS}
+
+    def daemon_started(self, daemon: "Daemon") -> None:
+        node = self.nodes[daemon.machine.id]
+        daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
+        daemon.take(WatchdogArmed(node.watchdog.open()))
+        if node.hypervisor.answers and daemon.machine.id not in self.blind:
+            node.hypervisor.connect(daemon.take)
+
+    def daemon_ended(self, node: NodeId) -> None:
+        self.nodes[node].hypervisor.disconnect()
+
+    def power_off(self, node: NodeId) -> None:
+        self.nodes[node].hypervisor.power_off()
+        self.nodes[node].watchdog.disarm()
+        self.off_since[node] = self.world.heap.now
+
+    def freeze(self, node: NodeId, frozen: bool) -> None:
+        """Freeze or unfreeze the machine. Its VMs still count as running, because other nodes cannot detect the freeze."""
+        hypervisor = self.nodes[node].hypervisor
+        hypervisor.frozen = frozen
+        if not frozen:
+            hypervisor.go_on()
+            self.nodes[node].watchdog.go_on()
+
+    def go_on(self, node: NodeId) -> None:
+        """Resume this node's hypervisor after a fault has been cleared."""
+        self.nodes[node].hypervisor.go_on()
+
+    # The simulated external systems that a daemon uses
+
+    def _begin(self, daemon: "Daemon", action: TicketedAction, finish: Finish) -> Cancel:
+        world, machine = self.world, daemon.machine
+        daemon.count()
+        world.tell(machine.id, action)
+        world.checker.before(machine, action)
+        node = self.nodes[machine.id]
+
+        def answer(outcome: Outcome) -> None:
+            if isinstance(action, StartVm) and world.checker.vms is not None:
+                world.checker.vms.created(machine.id, action)
+            daemon.do(lambda: finish(outcome))
+            world.changed()
+
+        match action:
+            case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
+                node.hypervisor.ask(action, answer)
+            case Fence(node=target):
+                boot = machine.boot
+                return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
+            case CancelFence():
+                world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
+            case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
+                node.watchdog.perform(action)
+                world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
+            case _:
+                pass
+        return lambda: None
+
+    # Users and operators
+
+    def create(self, vm: Vm, node: NodeId) -> None:
+        """Simulate a user who creates and starts a VM directly on a node, bypassing the cluster."""
+        self.users.vms[vm.name] = known_as(vm)
+        self.users.wanted[vm.name] = True
+        self.start(vm.name, node)
+
+    def start(self, name: VmName, node: NodeId) -> None:
+        """Simulate a manual start of a VM, possibly as a second instance. Does nothing if the node or libvirtd is down."""
+        vm, hypervisor, row = self.users.vms[name], self.nodes[node].hypervisor, self.newest().placements.get(name)
+        if not self.world.machines[node].powered or not hypervisor.answers or not vm.storages <= hypervisor.storages:
+            return
+        if (there := hypervisor.instances.get(name)) is not None and (there.arriving or not there.vm.is_same(vm.uuid)):
+            return  # libvirt refuses: a domain with this name is already active
+        rogue = any(each.hypervisor.instances.get(name) for other, each in self.nodes.items() if other != node)
+        rogue = rogue or (row is not None and node not in row.holders)
+        if rogue:
+            self.users.doubled.add(name)
+        self.users.wanted[name] = True
+        if (rest := self.users.paused.get(name)) is not None and rest.node == node:
+            del self.users.paused[name]  # only a start on the same node resumes the instance that the user paused
+        hypervisor.begin_by_hand(vm, rogue)
+        self.users.began[name] = node, self.world.heap.now
+        vm_changes.started(self, name)
+        self.world.changed()
+
+    def newest(self) -> Ledger:
+        """Return the ledger of the highest version that any node has in memory or on disk."""
+        kept = [
+            (each.pump.core.state.replica.version, each.pump.core.state.replica.ledger) for each in self.world.daemons.values()
+        ]
+        kept += [(machine.memory.version, machine.memory.ledger) for machine in self.world.machines.values()]
+        return max(kept, key=lambda each: each[0])[1]
+
+    def shut_down(self, name: VmName, late_ms: int | None = None) -> None:
+        """Simulate a user who shuts a VM down on whichever node it runs. `late_ms` delays the event that reports the cause."""
+        for number, node in sorted(self.nodes.items()):
+            instance = node.hypervisor.instances.get(name)
+            if instance is not None and instance.running:
+                self.users.wanted[name] = False
+                self.users.shut_down.add(name)
+                self.users.began.pop(name, None)
+                self._seen_down(name, number, instance.ending)
+                node.hypervisor.end_by_hand(name, late_ms=late_ms)
+        self.world.changed()
+
+    def _seen_down(self, name: VmName, node: NodeId, ending: bool) -> None:
+        """Record a user's shutdown if the daemon must notice it: it is connected, and has not asked for it (`ending`)."""
+        row, heard = self.newest().placements.get(name), self.nodes[node].hypervisor.listener is not None
+        self.users.downs.pop(name, None)
+        if row is not None and row.node == node and heard and not ending and node in self.world.daemons:
+            self.users.downs[name] = Down(self.world.heap.now, node, self.world.daemons[node], row.generation)
+
+    def measure(self, node: NodeId) -> None:
+        """Report the node's capacity to its daemon. While the node is in `unmeasured`, report the capacity as unknown."""
+        daemon, capacity = self.world.daemons.get(node), self.vm_config_of(node).capacity
+        if daemon is not None and daemon.config.vms.capacity != capacity:
+            self.world.configure(node, vms=replace(daemon.config.vms, capacity=capacity))
+
+    def suspend(self, name: VmName) -> None:
+        """Simulate a user who suspends a running VM. If the node's daemon is allowed to run VMs both now and NOTICED_MS later,
+        the checkers expect the daemon to detect the suspend."""
+        for node, at in sorted(self.nodes.items()):
+            sure = self._watches(node)
+            instance, daemon = at.hypervisor.suspend_by_hand(name), self.world.daemons.get(node)
+            if instance is not None and daemon is not None:
+                rest = self.users.paused[name] = Rest(node, instance, daemon)
+                self.world.heap.after(NOTICED_MS + self.nodes[rest.node].hypervisor.lag_ms, partial(self._noticed, rest, sure))
+        self.world.changed()
+
+    def _noticed(self, rest: "Rest", sure: bool) -> None:
+        rest.sure = sure and self._watches(rest.node) and self.world.daemons.get(rest.node) is rest.daemon
+
+    def _watches(self, node: NodeId) -> bool:
+        """Return whether the node's daemon receives its hypervisor's events, may run VMs, and has no VM jobs in progress."""
+        daemon, hypervisor = self.world.daemons.get(node), self.nodes[node].hypervisor
+        if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen or hypervisor.jobs:
+            return False
+        s, now = daemon.pump.core.state, self.world.clock(node)
+        leased = s.lease.valid(now) and s.mode is Mode.RUNNING and s.departure.emptying is None and not s.instances.held
+        return leased and now >= s.instances.young_until and hypervisor.life_at + NOTICED_MS < self.world.heap.now
+
+    def stop_hypervisor(self, node: NodeId) -> None:
+        self.nodes[node].hypervisor.stop()
+        self.world.changed()
+
+    def start_hypervisor(self, node: NodeId) -> None:
+        daemon = self.world.daemons.get(node) if node not in self.blind else None
+        self.nodes[node].hypervisor.start(daemon.take if daemon is not None else None)
+
+    def confirm(self, at: NodeId, node: NodeId, by: str = "operator") -> int:
+        """Tell the daemon on the node `at` that an operator confirms that `node` is off. Returns the request's number."""
+        self.world.requests += 1
+        self._event(at, ConfirmAsked(self.world.requests, node, by))
+        return self.world.requests
+
+    def harmless(self, node: NodeId) -> bool:
+        """Return whether the machine is powered off. An operator checks this before confirming that the node is off."""
+        return not self.world.machines[node].powered
+
+    def alarm(self, at: NodeId, calm: bool, reason: str = "") -> int:
+        """Send an operator request to start a panic, or to end the panic if `calm` is True. Returns the request's number."""
+        self.world.requests += 1
+        self._event(at, AlarmAsked(self.world.requests, calm, reason, "2026-01-01 00:00:00"))
+        return self.world.requests
+
+    def open_ledger(self, at: NodeId) -> int:
+        """Send an operator request to force the ledger open with the available replicas. Returns the request's number."""
+        self.world.requests += 1
+        self._event(at, LedgerAsked(self.world.requests, "operator"))
+        return self.world.requests
+
+    def request(self, at: NodeId, request: OperatorRequest) -> int:
+        """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
+        `users.wanted`."""
+        self.world.requests += 1
+        match request:
+            case StopRequest(name):
+                self.users.shut_down.add(name)
+                self.users.ordered_down.add(name)
+                self.users.wanted[name] = False
+            case StartRequest(name):
+                self.users.wanted[name] = True
+                vm_changes.started(self, name)
+                if (rest := self.users.paused.pop(name, None)) is not None:
+                    self.users.asked_up[name] = rest, self.world.requests
+            case FenceRequest(node):
+                self.to_fence.add(node)
+            case MaintenanceRequest(node, on):
+                self.maintenance = (self.maintenance | {node}) if on else (self.maintenance - {node})
+            case _:
+                pass
+        self._event(at, RequestMade(self.world.requests, request, "operator"))
+        return self.world.requests
+
+    def _event(self, at: NodeId, event: Event) -> None:
+        if at in self.world.daemons:
+            self.world.daemons[at].take(event)
+
+    # Recovery at the end of a run
+
+    def heal(self) -> None:
+        """Clear all hypervisor, disk, storage, fence agent and VM identity faults."""
+        self.unmeasured.clear()
+        for node, at in self.nodes.items():
+            at.hypervisor.full = False
+            self.world.machines[node].memory.full = False
+            self.measure(node)
+            at.hypervisor.storages.add(STORAGE)
+            at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
+            self.users.ended |= put_right(at.hypervisor, self.newest())
+            self.start_hypervisor(node)
+
+    def keep_up(self, absent: Sequence[NodeId] = ()) -> None:
+        """Simulate operators while the cluster settles. The operators power machines on, confirm that absent machines are off,
+        resume paused VMs, and end panics and maintenance."""
+        for node in self.nodes:
+            if node in absent:
+                self._see_off(node)
+            elif self.world.heap.now >= self.off_since.get(node, 0) + LEFT_OFF_MS:
+                self.world.power_on(node)
+            daemon = self.world.daemons.get(node)
+            if daemon is None:
+                continue
+            s = daemon.pump.core.state
+            if s.role.acting:
+                self._wake(node)
+            if s.replica.ledger.panic is not None:
+                self.alarm(node, calm=True)
+            for idle, each in s.replica.ledger.maintenance.items():
+                if s.role.acting and idle not in absent and not each.incarnation:
+                    self.request(node, MaintenanceRequest(idle, on=False))
+
+    def _wake(self, node: NodeId) -> None:
+        """Send start requests for half of the VMs that users have suspended."""
+        for name in sorted(self.users.paused)[::2]:
+            if not self.world.daemons[node].queue:
+                self.request(node, StartRequest(name))
+
+    def _see_off(self, node: NodeId) -> None:
+        """Power the node off if it is on, and periodically send all daemons an operator's confirmation that the node is off."""
+        self.world.power_off(node)
+        if self.world.heap.now >= self.said_off.get(node, 0) + LEFT_OFF_MS:
+            self.said_off[node] = self.world.heap.now
+            for at in sorted(self.world.daemons):
+                self.confirm(at, node)
+
+
+# Options in stories and seeds
+
+
+def read_options(words: Sequence[str]) -> VmOptions:
+    """Parse the options of the command `vms`. Raises ValueError.
+
+    `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]]`
+    """
+    named = dict(word.partition("=")[::2] for word in words)
+    known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
+    if unknown := sorted(named.keys() - known):
+        raise ValueError(f"no option named {unknown[0]!r}")
+    usual = VmOptions()
+    memory = [gib_kib(text) for text in named.get("memory", "64G").split(",")]
+    return VmOptions(
+        watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
+        agents="agents" in named,
+        proofs=tuple(map(ProofKind, named["proofs"].split(","))) if "proofs" in named else usual.proofs,
+        boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
+        memory_kib=memory[0],
+        memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
+        vm_limit=int(named["limit"]) if "limit" in named else None,
+        parallel_starts=int(named.get("parallel", usual.parallel_starts)),
+        on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
+        disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
+        locks="locks" in named,
+        weak="this node is a virtual machine" if "weak" in named else "",
+        weak_watchdogs=named.get("weak") == "known",
+    )
+
+
+def read_vm(name: VmName, words: Sequence[str]) -> Vm:
+    """Parse the options of a VM. Raises ValueError.
+
+    `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
+    [needs=bridge:vmbr1,...]`
+    """
+    options = dict(word.split("=", 1) for word in words)
+
+    def names(key: str) -> frozenset[str]:
+        return frozenset(options[key].split(",")) if key in options else frozenset()
+
+    return Vm(
+        name,
+        gib_kib(options.get("memory", "4G")),
+        int(options.get("cpus", 1)),
+        priority=int(options.get("priority", 0)),
+        start_order=int(options.get("order", 0)),
+        storages=frozenset({STORAGE}),
+        together=names("together"),
+        apart=names("apart"),
+        nodes=frozenset(NodeId(int(each.removeprefix("n"))) for each in names("nodes")) or None,
+        uuid=uuid_of(options.get("uuid", name)),
+        later=stored(each.replace(":", " ") for each in names("needs")) if "needs" in options else (),
+    )
+
+
+def span_ms(text: str) -> int | None:
+    """Parse a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
+    if text in ("off", "never"):
+        return None
+    return int(text.removesuffix("ms").removesuffix("s")) * (1 if text.endswith("ms") else 1000)
+
+
+def gib_kib(text: str) -> int:
+    return int(text.removesuffix("G")) * GIB

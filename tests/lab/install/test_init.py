@@ -1,0 +1,139 @@
+"""`init` and `join`: from fresh machines to a running cluster, with one command on each."""
+
+import os
+import re
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from corolistener.cli.common.waiting import EX_NOT_YET
+from lab.cluster import CLOUD_IP, Node, daemon_argv, wait_for
+from lab.conftest import MakeCluster
+from lab.machine import LIMIT_S
+from lab.stories import CONF, master_is, status
+
+KEY, AUTHKEY, SETTINGS = "/etc/corolistener/key", "/etc/corosync/authkey", "/etc/corolistener/corolistener.toml"
+INIT = ("init", "--yes", "--name", "lab", "--cloud-ip", f"{CLOUD_IP}/24", "--hook", "/etc/corolistener/service")
+DISTRIBUTIONS = """totem {
+	version: 2
+	cluster_name: debian
+	crypto_cipher: none
+	crypto_hash: none
+}
+quorum {
+	provider: corosync_votequorum
+}
+nodelist {
+	node {
+		name: node1
+		nodeid: 1
+		ring0_addr: 127.0.0.1
+	}
+}
+"""
+"""The file that Debian installs, without its comments."""
+
+
+def fresh(make_cluster: MakeCluster, nodes: int) -> list[Node]:
+    """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
+    found = make_cluster(corosync=False, nodes=range(2, 2 + nodes)).nodes
+    for node in found:
+        node.corosync_conf = DISTRIBUTIONS
+        for path in (KEY, SETTINGS):
+            node.path(path).unlink()
+    return found
+
+
+@contextmanager
+def typed(
+    node: Node,
+    *words: str,
+    token: str = "",
+    start: Callable[[Node], None] = Node.start_all,
+    asks: str = "start corosync",
+) -> Iterator["subprocess.Popen[str]"]:
+    """Run a command on a machine without systemd, and start (or stop) the units when it asks for that."""
+    said = Path(node.path("/tmp"), "said")
+    with (
+        said.open("w") as out,
+        node.popen([daemon_argv()[0], *words], stdin=subprocess.PIPE, stdout=out, stderr=subprocess.STDOUT) as running,
+    ):
+        try:
+            running.stdin.write(token + "\n")
+            running.stdin.close()
+            wait_for(lambda: asks in said.read_text() or running.poll() is not None, "it asks for a start")
+            if running.poll() is None:
+                start(node)
+            yield running
+        finally:
+            if running.poll() is None:
+                running.kill()
+
+
+def ended(node: Node, running: "subprocess.Popen[str]", code: int = 0) -> str:
+    """Return what the command has said at its end."""
+    wait_for(lambda: running.poll() is not None, "it has ended")
+    said = node.path("/tmp/said").read_text()
+    assert running.returncode == code, said
+    return said
+
+
+def founded(node: Node) -> tuple[list[str], str]:
+    """Run `init`. Return the words of the printed command for other nodes, and the token."""
+    with typed(node, *INIT) as running:
+        said = ended(node, running)
+    found = re.search(r"^On each other node, as root:\n  corolistener (join .+)\n.*: (\w+)$", said, re.MULTILINE)
+    assert found, said
+    return found[1].split(), found[2]
+
+
+def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
+    """One command on each. The second and the third join at the same time, with the same token."""
+    n2, n3, n4 = fresh(make_cluster, 3)
+    words, token = founded(n2)
+    assert words == ["join", n2.address]
+    with typed(n3, *words, token=token) as second, typed(n4, *words, token=token) as third:
+        for node, running in ((n3, second), (n4, third)):
+            assert "is a member of cluster lab with equal settings" in ended(node, running)
+    master_is(n2.cluster, n2)
+    for node in (n2, n3, n4):
+        seen = status(node)
+        assert [each["member"] for each in seen["nodes"]] == [True] * 3
+        assert [each["id"] for each in seen["nodes"]] == [2, 3, 4], "id 1 is that of the distribution's file"
+        assert seen["differences"] == []
+        assert node.path(AUTHKEY).read_bytes() == n2.path(AUTHKEY).read_bytes()
+        assert node.path(SETTINGS).read_bytes() == n2.path(SETTINGS).read_bytes()
+        assert node.path(f"{CONF}.0").read_text() == DISTRIBUTIONS
+        assert "cipher: aes256" in node.corosync_conf
+
+    again = n3.run([daemon_argv()[0], *words], input="")
+    assert "no file is changed" in again.stdout
+    again = n2.run([daemon_argv()[0], "init", "--yes"])
+    assert "no file is changed" in again.stdout
+    assert "corolistener join" in again.stdout
+
+
+def on_terminal(node: Node, keys: str, *words: str) -> tuple[int, str]:
+    """Run a command on a terminal on which these keys are typed. Return its exit status and its stderr."""
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", 0) as typing, open(terminal, "r+b", 0) as tty:
+        typing.write(keys.encode())
+        command = node.popen([daemon_argv()[0], *words], stdin=tty, stdout=tty, stderr=subprocess.PIPE)
+        said = command.communicate(timeout=LIMIT_S)[1]
+    return command.returncode, said
+
+
+def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
+    (node,) = fresh(make_cluster, 1)
+    answers, ctrl_d = f"asked\n\n\n{CLOUD_IP}/24\nweb.service\ntuned\n\n", "\x04"
+    for keys in (ctrl_d, answers + ctrl_d):
+        code, said = on_terminal(node, keys, "init")
+        assert (code, said.rpartition("corolistener: ")[2]) == (1, "cancelled; nothing was changed\n")
+    assert on_terminal(node, answers + "n\n", "init")[0] == 1
+    assert (node.corosync_conf, node.path(SETTINGS).exists()) == (DISTRIBUTIONS, False)
+
+    code, said = on_terminal(node, answers + "\n", "init", "--timeout", "0")
+    assert code == EX_NOT_YET, said
+    assert all(each in node.corosync_conf for each in ("cluster_name: asked", f"ring0_addr: {node.address}", "token: 150"))
+    assert all(each in node.path(SETTINGS).read_text() for each in (f'ip = "{CLOUD_IP}"', 'unit = "web.service"'))

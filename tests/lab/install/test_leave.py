@@ -1,0 +1,73 @@
+"""`leave`: a node takes itself out of a running cluster."""
+
+import json
+import re
+from pathlib import Path
+
+from corolistener.host.systemd import ALONE, UNITS
+from lab.cluster import SEED, Cluster, daemon_argv, wait_for
+from lab.conftest import MakeCluster
+from lab.install.test_init import AUTHKEY, KEY, SETTINGS, ended, founded, fresh, typed
+from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, refused, runtime_versions, settled
+
+
+def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
+    """The master leaves. The others go on, and the machine has no file of the cluster. After that, no node can be spared."""
+    cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
+    n2, n4, n8 = cluster.nodes
+    settled(cluster, n4)
+
+    said = n4.cli("leave", "--remove", "--forget").stdout
+    assert "node 4 is removed from the cluster" in said
+    wait_for(lambda: everything(n2), "n2 is master")
+    settled(cluster, n2, [n2, n8])
+    assert b"nodeid: 4" not in in_force(cluster, n2.config_version(), [n2, n8])
+    assert runtime_versions(n2).keys() == {2, 8}
+    assert nothing(n4)
+    assert not [path for path in (CONF, SETTINGS, KEY, AUTHKEY, "/var/lib/corolistener") if n4.path(path).exists()]
+
+    assert "without this node, the others have no quorum" in refused(n2, "leave", "--remove")
+    assert json.loads(n2.run(daemon_argv("status", "--json")).stdout)["quorate"]
+
+
+def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluster) -> None:
+    """The first node alone keeps its quorum, also while the second one joins."""
+    n2, n3 = fresh(make_cluster, 2)
+    words, token = founded(n2)
+    with typed(n3, *words, token=token) as running:
+        ended(n3, running)
+
+    for unit in ("daemon", "corosync"):
+        n3.path(f"/run/lab/{unit}.stop").touch()  # as systemd does when the daemon asks it: no restart
+    assert "node 3 is removed from the cluster" in n3.cli("leave", "--remove", "--forget").stdout
+    wait_for(lambda: everything(n2), "n2 is master")
+    assert runtime_versions(n2).keys() == {2}
+
+    again = n2.run([daemon_argv()[0], "init", "--yes"]).stdout
+    found = re.search(r"within an hour: (\w+)$", again, re.MULTILINE)
+    assert found, again
+    with typed(n3, *words, token=found[1]) as running:
+        assert "is a member of cluster lab with equal settings" in ended(n3, running)
+
+
+def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Path) -> None:
+    """Both units have Restart=always."""
+    (host,) = rack.add_hosts(1)
+    host.put(package, "/root")
+    host.run(["dpkg", "--install", f"/root/{package.name}"])
+    host.run(["corolistener", "init", "--yes"])
+    daemon = host.show("corolistener", "MainPID")
+    host.run(["systemctl", ALONE, "stop", "corosync"])
+    host.run(["systemctl", ALONE, "start", "corosync"])
+    host.run(["corolistener", "wait", "-q"])
+    assert host.show("corolistener", "MainPID") == daemon, "a stop of corosync alone is no shutdown of the node"
+
+    def stopped() -> bool:
+        return {host.show(unit, "ActiveState")["ActiveState"] for unit in UNITS} <= {"inactive", "failed"}
+
+    for door in ("corolistener leave --force --no-wait", "corosync-cfgtool -H"):
+        host.run(["systemctl", "start", *UNITS])
+        host.run(["corolistener", "wait", "-q"])
+        host.run(["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32", "60000"])
+        host.run(door.split())
+        wait_for(stopped, f"{door} stops both units")
