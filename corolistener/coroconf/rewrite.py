@@ -5,7 +5,7 @@ file is invalid, if a node is missing (or already exists), or if a value cannot 
 ConfigError if the change would introduce a new error.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from corolistener.coroconf.edit import add_section, remove, remove_section, replace_value, set_value, set_values
@@ -102,6 +102,20 @@ def with_node_edited(data: bytes, nodeid: int, changes: Mapping[str, str | None]
     for key, value in changes.items():
         document = _with_key(document, _section(document, nodeid), key, value)
     return _checked(before, _counted(document, facts)).to_bytes()
+
+
+def with_addresses(data: bytes, nodeid: int, addresses: Sequence[str], path: str = "corosync.conf") -> bytes:
+    """Return the file with new ring addresses for a node, one for each of its links.
+
+    A name that is the node's old address changes too, because corosync also finds its own entry by resolving the names.
+    """
+    section = _section(parse(data, path), nodeid)
+    old = {key: value for link in range(LINKS) if (value := section.get(key := f"ring{link}_addr"))}
+    if len(addresses) != len(old):
+        raise ConfigError(path, section.line, f"node {nodeid} has {','.join(old.values())}: give one address for each link")
+    changes = dict(zip(old, addresses, strict=True))
+    renamed = {"name": changes[key] for key, value in old.items() if value == section.get("name")}
+    return with_node_edited(data, nodeid, changes | renamed, path)
 
 
 def _with_key(document: Document, section: Section, key: str, value: str | None) -> Document:

@@ -5,12 +5,13 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.tree import Document
+from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import certificates
 from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
-from corolistener.errors import RequestRefused
+from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.host.local_node import node_here
+from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
 
@@ -47,6 +48,29 @@ def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> b
     if unit := certificates.listen():
         print(f"enabled {unit}, and restarted libvirt; VMs keep running")
     return bool(unit)
+
+
+def follow(key_paths: Sequence[Path], me: NodeId, before: bytes, after: bytes) -> None:
+    """Renew our certificates if this node has other ring addresses in the corosync.conf `after` than in `before`.
+
+    Raises RequestRefused, ConfigError, EffectError.
+    """
+    addresses = _listed(after, me)
+    if not addresses or addresses == _listed(before, me):
+        return
+    for each in certificates.ours():
+        certificates.write(each, key_paths, addresses)
+        print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
+        if each == LIBVIRT:
+            certificates.reload()
+
+
+def _listed(text: bytes, me: NodeId) -> tuple[str, ...]:
+    try:
+        node = read_facts(parse(text)).node(me)
+    except ConfigError:
+        return ()
+    return node.addresses if node is not None else ()
 
 
 def _addresses(document: Document) -> tuple[str, ...]:

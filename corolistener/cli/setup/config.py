@@ -108,10 +108,7 @@ def _present(versions: "Versions") -> bytes:
         versions.present()
     except ConfigError as error:
         _complain_of(error)
-    try:
-        return versions.read()
-    except ConfigError:
-        return b""
+    return _text(versions.path)
 
 
 def _listed(versions: "Versions") -> "list[Version]":
@@ -183,11 +180,26 @@ def _pull(args: argparse.Namespace) -> int:
     own = Path(args.config or PATH)
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
+    before = _text(wanted.conf)
     found = _given_way(wanted, pull(wanted))
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
+    if found.result is Pulled.INSTALLED and (me := next(filter(None, (each.here for each in found.answers)), None)):
+        from corolistener.cli.common import tls
+
+        tls.follow(keys, me, before, _text(wanted.conf))
     return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+
+
+def _text(conf: Path) -> bytes:
+    """Return the content of corosync.conf, or b"" if the file cannot be read."""
+    from corolistener.host.corosync_conf import Versions
+
+    try:
+        return Versions(conf).read()
+    except ConfigError:
+        return b""
 
 
 def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":

@@ -26,8 +26,9 @@ def arguments(parser: Parser) -> None:
     add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
     add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
     _facts(add)
-    edit = verbs.add_parser("edit", help="change the name, priority or replication of a node")
+    edit = verbs.add_parser("edit", help="change the name, priority, replication or address of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
+    edit.add_argument("--address", type=_addresses, help="new ring address of a stopped node; with several links: A,B")
     _facts(edit)
     remove = verbs.add_parser("remove", help="remove a node from the nodelist; it must not be a current member")
     remove.add_argument("node", metavar="NODE", help="id or name")
@@ -172,16 +173,19 @@ def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
 
 
 def _edit(args: argparse.Namespace) -> int:
+    from corolistener.cli.setup import new_address
+
     changes = _given(args)
-    if not changes:
-        raise RequestRefused("bad-request", "nothing to change: give --name, --priority or --replication")
-    return _change(args, "node-edit", changes)
+    if not changes and not args.address:
+        raise RequestRefused("bad-request", "nothing to change: give --name, --priority, --replication or --address")
+    node = session.node_id(args.config, args.node)
+    if args.address:
+        new_address.give(args.config, node, args.address.split(","))
+    if changes:
+        session.change(args.config, "node-edit", {"id": node, **changes})
+    return 0
 
 
 def _remove(args: argparse.Namespace) -> int:
-    return _change(args, "node-remove", {})
-
-
-def _change(args: argparse.Namespace, verb: str, changes: dict[str, Any]) -> int:
-    session.change(args.config, verb, {"id": session.node_id(args.config, args.node), **changes})
+    session.change(args.config, "node-remove", {"id": session.node_id(args.config, args.node)})
     return 0

@@ -242,3 +242,30 @@ def test_several_operators_at_once(make_cluster: MakeCluster) -> None:
     text = in_force(cluster, cluster.node(2).config_version())
     assert all(f"name: name-{each.nodeid}\n".encode() in text for each in cluster.nodes)
     settled(cluster, cluster.node(4))
+
+
+def test_a_node_gets_a_new_address(make_cluster: MakeCluster) -> None:
+    """The master is stopped and renumbered. Only its address changes in the file, and the others' corosync keeps running."""
+    cluster = up(make_cluster)
+    n2, n4, n8 = cluster.nodes
+    old = n4.address
+    assert "`corolistener leave` on node 4" in refused(n2, "node", "edit", "4", "--address", NEW)
+    n4.stop_daemon()
+    n4.stop_corosync()
+    settled(cluster, n2, [n2, n8])
+    before = in_force(cluster, 2, [n2, n8])
+    assert n8.address in refused(n2, "node", "edit", "4", "--address", n8.address, status=78)
+    assert "one address for each link" in refused(n2, "node", "edit", "4", "--address", f"{NEW},10.9.9.9", status=78)
+
+    assert f"node 4 has the address {NEW}" in n8.cli("node", "edit", "4", "--address", NEW).stdout
+    expected = before.replace(f"ring0_addr: {old}".encode(), f"ring0_addr: {NEW}".encode())
+    assert in_force(cluster, 4, [n2, n8]) == expected.replace(b"config_version: 2", b"config_version: 4")
+    n4.ip(f"addr del {old}/24 dev vmbr0", f"addr add {NEW}/24 dev vmbr0")
+    n4.start_all()
+    settled(cluster, n2)
+    in_force(cluster, 4)
+    assert status(n4)["node"]["address"] == NEW
+    assert {expected_votes(each) for each in cluster.nodes} == {3}
+    assert service_changes(cluster) == [("start", 4), ("stop", 4), ("start", 2)]
+    n2.cli("node", "edit", "4", "--address", NEW, "--priority", "7")
+    in_force(cluster, 5)

@@ -1,0 +1,40 @@
+"""Applies a command's own edit of corosync.conf to all nodes, also if a takeover changes the file at the same time."""
+
+import base64
+import re
+import time
+from collections.abc import Callable
+from typing import Any
+
+from corolistener.cli.common import session, waiting
+from corolistener.confchange.apply import PUSHED
+from corolistener.errors import RequestRefused
+from corolistener.host.corosync_conf import Versions
+
+AGAIN_S = 25.0
+"""For how many seconds an edit is retried."""
+TAKEOVER = ("busy", "master-changed")
+"""The codes of refusals that end when the new master has settled."""
+
+Send = Callable[[str | None, str, dict[str, Any]], dict[str, Any]]
+
+
+def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> dict[str, Any]:
+    """Push the result of `edit`, which gets the current file. Return the daemon's answer, or {} if nothing changes.
+
+    The master refuses a file that is based on an outdated version. The edit is then applied to the newer file. `edit` must be
+    idempotent, because the next master may complete a change that was reported as failed.
+    Raises RequestRefused, ConfigError, ClientError.
+    """
+    file, end = Versions(session.load(config).cluster.corosync_conf), time.monotonic() + AGAIN_S
+    while True:
+        base, text = file.load()
+        if (edited := edit(text)) == text:
+            return {}
+        try:
+            return send(config, "config-push", {"text": base64.b64encode(edited).decode()})
+        except RequestRefused as refused:
+            overtaken = refused.code == "refused" and file.present().id.version > base.id.version
+            if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
+                raise RequestRefused(refused.code, re.sub(rf"^{PUSHED}(:\d+)?: ", "", refused.why)) from None
+        time.sleep(waiting.POLL_S)

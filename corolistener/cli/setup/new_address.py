@@ -1,0 +1,93 @@
+"""`node edit --address`: gives a stopped node new ring addresses, while the other nodes keep running.
+
+corosync refuses a reload that changes the address of a listed node (exec/totemconfig.c, check_things_have_not_changed). So the
+node is removed in one transaction, and is listed again in the next. The master checks both like any other change: a node that
+may still run VMs is not removed.
+"""
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from corolistener.cli.common import render, session
+from corolistener.cli.common.parser import complain
+from corolistener.cli.setup import edits
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.rewrite import with_addresses, with_node_removed, with_version
+from corolistener.coroconf.tree import parse
+from corolistener.errors import RequestRefused
+from corolistener.host.corosync_conf import Versions
+
+
+@dataclass(slots=True)
+class Move:
+    """The two edits of the file at `path`. `before` is the last file that listed the node with its old addresses."""
+
+    path: str
+    node: int
+    addresses: Sequence[str]
+    before: bytes
+
+    def moved(self) -> bytes:
+        """Return `before` with the new addresses. Raises ConfigError."""
+        return with_addresses(self.before, self.node, self.addresses, self.path)
+
+    def remove(self, text: bytes) -> bytes:
+        """Return `text` without the node. Raises ConfigError."""
+        if read_facts(parse(text, self.path)).node(self.node) is None:
+            return text
+        self.before = text
+        return with_node_removed(text, self.node, self.path)
+
+    def add(self, text: bytes) -> bytes:
+        """Return the file that lists the node again. Raises RequestRefused if that file would undo another change."""
+        version = _version(text)
+        moved = with_version(self.moved(), version)
+        if text not in (moved, with_version(with_node_removed(self.before, self.node), version)):
+            raise RequestRefused("refused", f"another change of {self.path} came in between")
+        return moved
+
+
+def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
+    """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
+    path, shown = session.load(config).cluster.corosync_conf, ",".join(addresses)
+    move = Move(path, node, addresses, Versions(path).read())
+    if move.moved() == move.before:
+        print(f"node {node} already has the address {shown}")
+        return
+    _require_ready(config, move)
+    edits.everywhere(config, move.remove)
+    try:
+        answer = edits.everywhere(config, move.add)
+    except BaseException:
+        mend = f"`corolistener config revert {_version(move.before)}` lists it with its old address; then try again"
+        complain(f"node {node} was removed from the nodelist, and may not be back (`corolistener node list`): {mend}")
+        raise
+    print(f"node {node} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
+    if (entry := read_facts(parse(move.moved())).node(node)) is not None and entry.name in addresses:
+        complain(f"the name of node {node} is now {entry.name}: adapt each [[fencing.agent]] that uses its name")
+    print(f"On node {node}, as root: give the machine this address, then")
+    print("  corolistener config pull")
+    print("  systemctl start corosync corolistener")
+
+
+def _require_ready(config: str | None, move: Move) -> None:
+    """Raise RequestRefused if the node still runs, or if the local file has an edit that the daemon does not know."""
+    with session.reader(config) as daemon:
+        status = daemon.status()
+    if any(each["id"] == move.node and each["status"] == "joined" for each in status["nodes"]):
+        why = f"node {move.node} is running, and corosync cannot change the address of a running node"
+        mend = f"first `corolistener leave` on node {move.node}, then this command on another node"
+        if len(status["nodes"]) == 1:
+            mend = f"stop corolistener and corosync, edit {move.path}, and run `corolistener config keygen --tls` if it has VMs"
+        raise RequestRefused("running", f"{why}: {mend}")
+    if status["file"]["version"] == _version(move.before) and status["file"]["sha256"] != _sha256(move.before):
+        raise RequestRefused("refused", f"{move.path} has an edit that is not in force: see `corolistener config diff`")
+
+
+def _version(text: bytes) -> int:
+    return read_facts(parse(text)).config_version
+
+
+def _sha256(text: bytes) -> str:
+    return hashlib.sha256(text).hexdigest()
