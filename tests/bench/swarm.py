@@ -10,8 +10,8 @@ from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import collect_seldom
 from corolistener.sim.runs import cluster
-from corolistener.sim.world.vms import GIB, STORAGE, VmOptions
-from corolistener.sim.world.world import Options, World
+from corolistener.sim.world.options import GIB, STORAGE, Options, VmOptions
+from corolistener.sim.world.world import World
 
 NODES, VMS, KILLED = 100, 3000, 9
 CREATED_MS, KILLED_MS, UNTIL_MS = 10_000, (20_000, 30_000, 40_000), 80_000

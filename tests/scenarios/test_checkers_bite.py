@@ -57,5 +57,5 @@ def test_caught(sabotage: str, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_violation_at_the_start_of_an_action_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """A lane turns an exception of its effect into a failed action. That once hid every unsafe start of the service."""
     findings = iter(["the service runs twice"])
-    monkeypatch.setattr(ServiceChecker, "before", lambda self, node: next(findings, None))
+    monkeypatch.setattr(ServiceChecker, "before", lambda *_: next(findings, None))
     assert "the service runs twice" in (play(draw(1)).violation or "")

@@ -10,7 +10,8 @@ from corolistener.core.protocol.events import Departure
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.runs import cluster
-from corolistener.sim.world.world import Options, World
+from corolistener.sim.world.options import Options
+from corolistener.sim.world.world import World
 
 N3 = NodeId(3)
 USUAL_MS = Timing().lease_ms

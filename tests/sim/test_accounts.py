@@ -6,11 +6,13 @@ from corolistener.core.model.config import OnTakeover, Timing
 from corolistener.core.model.rows import Ledger, Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.vms import capacity
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.runs import cluster
 from corolistener.sim.world import accounts
-from corolistener.sim.world.vms import STORAGE, VmWorld, read_options, read_vm
-from corolistener.sim.world.world import Options, World
+from corolistener.sim.world.options import STORAGE, Options, read_options, read_vm
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import World
 
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 
@@ -35,7 +37,7 @@ def taker(vm_world: VmWorld, row: Placed, *others: Placed, ledger: Ledger | None
     """Node 3 is lost."""
     ledger = ledger or Ledger()
     ledger.take(Rows(placed=(row, *others)))
-    return accounts.taker(vm_world, {N1, N2}, ledger, row)
+    return capacity.taker(vm_world, {N1, N2}, ledger, row)
 
 
 def test_a_majority_is_more_than_half_of_all_machines() -> None:

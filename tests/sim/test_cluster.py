@@ -1,28 +1,22 @@
-"""sim/runs/cluster plugs the checkers and the VMs into a world that does not depend on them."""
+"""sim/runs/cluster plugs the checkers and the VMs into a world."""
 
-import subprocess
-import sys
-
+from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.runs import cluster
-from corolistener.sim.world.vms import VmOptions
-from corolistener.sim.world.world import Options
+from corolistener.sim.world.options import Options, VmOptions
+from corolistener.sim.world.world import World
 
 
-def test_the_world_imports_neither_checkers_nor_vms() -> None:
-    code = "import sys, corolistener.sim.world.world; print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120).split()
-    assert not {"corolistener.sim.checkers.checker", "corolistener.sim.world.vms"} & set(loaded)
+def checked_vms(world: World) -> list[object]:
+    return [rule.vm_world for rule in world.checker.rules if isinstance(rule, VmChecker)]
 
 
 def test_vms_from_the_options_are_checked() -> None:
     world = cluster.world([2, 1], Options(vms=VmOptions()))
-    assert world.checker.vms is not None
-    assert world.checker.vms.vm_world is world.vm_world
+    assert checked_vms(world) == [world.vm_world]
 
 
 def test_vms_that_are_plugged_in_later_are_checked() -> None:
     world = cluster.world([2, 1])
-    assert [world.vm_world, world.checker.vms] == [None, None]
+    assert checked_vms(world) == []
     cluster.plug_in(world, VmOptions())
-    assert world.checker.vms is not None
-    assert world.checker.vms.vm_world is world.vm_world
+    assert checked_vms(world) == [world.vm_world]

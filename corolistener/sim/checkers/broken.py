@@ -1,43 +1,37 @@
 """Checks nodes whose core has raised an exception. On such a node, the VMs must stay suspended, and the watchdog must not reset
 the node (safety.md, rule 10)."""
 
-from typing import TYPE_CHECKING
-
+from corolistener.core.state import State
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.checkers.rule import Records, VmRule
 
 SETTLED_MS = 3000
 """The time limit in ms for a node to confirm that all its VMs are suspended. It is shorter than the watchdog timeout."""
 
 
-class BrokenChecker:
+class BrokenChecker(VmRule):
     """Checks broken daemons, that is, daemons whose core has raised an exception.
 
     - `calm`: for each node, the start of the current period in which the broken daemon is responsive and no VM runs on the
       node.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.calm: dict[NodeId, int] = {}
         self.heard = 0
 
-    def look(self) -> str | None:
-        """Return the first violation, or None."""
-        world, vm_world = self.world, self.world.vm_world
-        if vm_world is None:
-            return None
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        world, vm_world = self.world, self.vm_world
         told, self.heard = world.told[self.heard :], len(world.told)
         for when, node, what in told:
             if what == "the watchdog bites" and node in self.calm and when - self.calm[node] > SETTLED_MS:
                 return f"the watchdog reset broken node {node}, although its VMs were suspended since {self.calm[node]} ms"
         for node, at in vm_world.nodes.items():
             daemon = world.daemons.get(node)
-            able = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None
+            broken = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None
             reached = at.hypervisor.listener is not None and not at.hypervisor.frozen and not at.hypervisor.jobs
-            if able and reached and not vm_world.executions.on(node):
+            if broken and reached and not vm_world.executions.on(node):
                 self.calm.setdefault(node, world.heap.now)
             else:
                 self.calm.pop(node, None)

@@ -3,21 +3,18 @@
 The answers come from the simulated machines and their disks. They do not depend on what a core believes.
 """
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.ledger import adopted
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.ids import NodeId
 from corolistener.sim.corosync import votequorum
+from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.machine.agents import AGENT_MS, Manner
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import accounts
-from corolistener.sim.world.vms import STORAGE, VmOptions
-
-if TYPE_CHECKING:
-    from corolistener.sim.corosync.rings import Ring
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.nodes import Daemon
+from corolistener.sim.world.options import STORAGE, VmOptions
+from corolistener.sim.world.world import World
 
 MET_MS = 3000
 """The time after which the daemons of a working majority have exchanged and stored their state."""
@@ -27,14 +24,14 @@ START_GRACES = 5
 """A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety.md, rule 16)."""
 
 
-def serves(world: "World", machine: Machine) -> bool:
+def serves(world: World, machine: Machine) -> bool:
     """Return whether no fault of this machine hinders the master's duties, or writing a file."""
     slow = machine.hung or machine.stop_ms or machine.status_lies or machine.reload_refused
     full = machine.disk.full or machine.disk.refused or machine.memory.full
     return not (slow or full or machine.problems(world.options.cloud is not None))
 
 
-def controls_vms(world: "World", node: NodeId) -> bool:
+def controls_vms(world: World, node: NodeId) -> bool:
     """Return whether the hypervisor of this node reports to a daemon and carries out its calls."""
     assert world.vm_world is not None
     hypervisor = world.vm_world.nodes[node].hypervisor
@@ -61,7 +58,7 @@ class Health:
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
     """
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.members: dict[NodeId, Daemon] = {}
         self.ring: Ring | None = None
@@ -121,13 +118,13 @@ class Health:
         known = node not in vm_world.blind and node not in vm_world.other_settings
         return known and hypervisor.answers and not hypervisor.full and STORAGE in hypervisor.storages
 
-    def _attends(self, node: NodeId, ring: "Ring") -> bool:
+    def _attends(self, node: NodeId, ring: Ring) -> bool:
         """Return whether the node's daemon takes part in the ring."""
         daemon = self.world.daemons.get(node)
         carried = not ring.held and ring.lost is None
         return carried and daemon is not None and daemon.responsive and daemon.connected and not daemon.poisoned
 
-    def _majority(self, there: "dict[NodeId, Daemon]") -> bool:
+    def _majority(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring are a working majority."""
         world, first = self.world, next(iter(there), None)
         if first is None or world.totem.deaf or first in world.totem.strangers or not world.totem.quorate(first):

@@ -1,17 +1,15 @@
 """Checks that the first installation of the daemon does not disturb VMs that are already running (safety.md, rule 13)."""
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import SuspendVm
+from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.instances import image_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.nodes import Daemon
 
 
-class InstallChecker:
+class InstallChecker(VmRule):
     """Checks that a newly installed daemon does not suspend unknown VMs before it has had its first lease.
 
     A VM is unknown if it has never appeared in a ledger or in a daemon's report. No node can have adopted such a VM, so there
@@ -20,17 +18,14 @@ class InstallChecker:
     - `new`: the daemons that started without a ledger on their disk.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.new: dict[NodeId, Daemon] = {}
         self.seen: dict[NodeId, Daemon] = {}
         self.told = 0
 
-    def look(self) -> str | None:
-        """Return the first violation, or None."""
+    def look(self, able: dict[NodeId, State]) -> str | None:
         world = self.world
-        if world.vm_world is None or world.checker.vms is None:
-            return None
         for node, daemon in world.daemons.items():
             if self.seen.get(node) is not daemon:
                 self.seen[node] = daemon
@@ -46,14 +41,14 @@ class InstallChecker:
 
     def _suspended(self, node: NodeId, action: SuspendVm) -> str | None:
         world = self.world
-        daemon, checker = world.daemons.get(node), world.checker.vms
-        instance = world.vm_world.nodes[node].hypervisor.instances.get(action.name) if world.vm_world is not None else None
+        daemon, records = world.daemons.get(node), self.records
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(action.name)
         if daemon is None or daemon.asked or daemon.poisoned or self.new.get(node) is not daemon:
             return None
-        if checker is None or instance is None or checker.leased.get(node) is daemon:
+        if instance is None or records.leased.get(node) is daemon:
             return None
         image = image_of(instance.vm)
-        unheard_of = image not in checker.placed and (node, image) not in checker.spoken
+        unheard_of = image not in records.placed and (node, image) not in records.spoken
         if unheard_of and instance.running and instance.generation == 0:
             return f"node {node} suspends {action.name}, although the VM was never in any ledger: {action.reason.value}"
         return None

@@ -4,32 +4,27 @@ A node's lease is counted from its last confirmed heartbeat. A quorate view that
 heartbeat. So the node's lease must expire at most one lease duration after such a view has formed.
 """
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
 
 SLACK_MS = 50
 RENEWED_MS = 1500
 """The longest delay of a heartbeat, and the time until sim/checkers/health notices a fault."""
 
 
-class LeaseChecker:
+class LeaseChecker(Rule):
     """Checks that a node's lease expires soon enough once a quorate view has excluded the node.
 
     - `without`: for each excluded node, the time of the exclusion and the lease duration that the view assumes for the node.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.without: dict[NodeId, tuple[int, int]] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, or None. `able` holds the state of each daemon that has no unprocessed events."""
         self._account(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
@@ -42,7 +37,7 @@ class LeaseChecker:
 
     def _too_short(self, able: dict[NodeId, State]) -> str | None:
         """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
-        health, timing = self.world.checker.health, self.world.options.timing
+        health, timing = self.records.health, self.world.options.timing
         for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
             s = able.get(node)
             if s is None or s.lease.ends is None or self.world.daemons[node] is not daemon or not s.quorate:

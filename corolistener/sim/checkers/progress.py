@@ -5,19 +5,16 @@ a proof about a lost node, the deadline counts from the time at which that proof
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim.checkers.health import RECOVERY_MS, Health, controls_vms
-from corolistener.sim.checkers.vms import identity
+from corolistener.sim.checkers.health import RECOVERY_MS, controls_vms
+from corolistener.sim.checkers.rule import Records, Rule
+from corolistener.sim.checkers.vms import capacity, identity
 from corolistener.sim.machine.instances import BULKY, image_of
-from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.vms import VmWorld
 
 LOOK_MS = 250
 TASK_MS = 15_000
@@ -31,29 +28,27 @@ Task = tuple[str, int]
 """What the cluster has not done yet, and the time from which nothing is in the way."""
 
 
-class ProgressChecker:
+class ProgressChecker(Rule):
     """Checks the deadlines of a working majority.
 
-    - `owed`: the tasks that the majority can do and has not done, each with the time from which its deadline counts.
     - `locked`: for each node outside the majority, its daemon and the time from which that daemon can destroy instances.
     """
 
-    def __init__(self, world: "World", health: Health) -> None:
-        self.world, self.health = world, health
-        self.owed: dict[str, int] = {}
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.health = records.health
         self.locked: dict[NodeId, tuple[object, int]] = {}
         self.next_at = 0
 
-    def look(self) -> str | None:
-        """Return the first violation, or None."""
+    def look(self, able: dict[NodeId, State]) -> str | None:
         now = self.world.heap.now
         if now < self.next_at:
             return None
         self.next_at = now + LOOK_MS
         self.health.look()
         tasks = dict([*self._service(), *self._vms()]) if self.health.members else {}
-        self.owed = {what: max(free_at, self.owed.get(what, now)) for what, free_at in tasks.items()}
-        for what, since in self.owed.items():
+        self.records.owed = {what: max(free_at, self.records.owed.get(what, now)) for what, free_at in tasks.items()}
+        for what, since in self.records.owed.items():
             if now > since + TASK_MS:
                 return f"{what}, although nodes {sorted(self.health.members)} have worked since {self.health.since} ms"
         return None
@@ -88,14 +83,14 @@ class ProgressChecker:
             if not runs and _should_run(vm_world, row) and (free_at := self._free_at(vm_world, ledger, row)) is not None:
                 yield f"{row.vm.name} is not started", free_at
 
-    def _new_vms(self, vm_world: "VmWorld", ledger: Ledger) -> Iterator[Task]:
+    def _new_vms(self, vm_world: VmWorld, ledger: Ledger) -> Iterator[Task]:
         for node in self.health.members:
             for name, instance in vm_world.nodes[node].hypervisor.instances.items():
                 new = instance.running and name not in ledger.placements and name not in vm_world.users.doubled
                 if new and not identity.strange(vm_world, node, image_of(instance.vm)):
                     yield f"{name} is not adopted", self.health.ready_at()
 
-    def _free_at(self, vm_world: "VmWorld", ledger: Ledger, row: Placed) -> int | None:
+    def _free_at(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> int | None:
         """Return the time from which nothing prevents the start of this VM; None if an obstacle remains."""
         health = self.health
         lost = [node for node in row.holders if not health.works(node)]
@@ -107,11 +102,11 @@ class ProgressChecker:
         times = [*map(health.proven_at, lost), *self._unlocked_at(vm_world, row)]
         return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
 
-    def _fits(self, vm_world: "VmWorld", ledger: Ledger, row: Placed) -> bool:
+    def _fits(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> bool:
         """Return whether the master must find a node for this lost VM. A manager that relocates VMs chooses by itself."""
-        return not self.world.options.serving.relocates and bool(accounts.taker(vm_world, self.health.members, ledger, row))
+        return not self.world.options.serving.relocates and bool(capacity.taker(vm_world, self.health.members, ledger, row))
 
-    def _unlocked_at(self, vm_world: "VmWorld", row: Placed) -> Iterator[int | None]:
+    def _unlocked_at(self, vm_world: VmWorld, row: Placed) -> Iterator[int | None]:
         """Yield when each lost node must have destroyed the instance that locks the VM's image; None if the node cannot."""
         world, now = self.world, self.world.heap.now
         for node, at in vm_world.nodes.items() if vm_world.options.locks else ():
@@ -131,7 +126,7 @@ class ProgressChecker:
             yield max(self.locked[node][1] + waits_ms, hindered)
 
 
-def _should_run(vm_world: "VmWorld", row: Placed) -> bool:
+def _should_run(vm_world: VmWorld, row: Placed) -> bool:
     """Return whether the VM should run, and neither its user nor its guest has given the cluster a reason to wait."""
     name, users = row.vm.name, vm_world.users
     if not row.on or row.frozen or not users.wanted.get(name) or row.vm.later or row.vm.definition.startswith(BULKY):
@@ -143,7 +138,7 @@ def _should_run(vm_world: "VmWorld", row: Placed) -> bool:
     return not any(_blocks(vm_world, node, row) for node in vm_world.nodes)
 
 
-def _blocks(vm_world: "VmWorld", node: NodeId, row: Placed) -> bool:
+def _blocks(vm_world: VmWorld, node: NodeId, row: Placed) -> bool:
     """Return whether this node hides the VM, has another VM of its name, or has a job that keeps the VM paused."""
     name, hypervisor = row.vm.name, vm_world.nodes[node].hypervisor
     instance = hypervisor.instances.get(name)

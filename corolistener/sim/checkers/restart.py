@@ -6,7 +6,7 @@ state, not from the cores under test.
 """
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.lifecycle import Mode, Phase
@@ -14,10 +14,9 @@ from corolistener.core.protocol.actions import StopService, SuspendVm
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.corosync.rings import Ring
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.checkers.rule import Records, Rule
+from corolistener.sim.corosync.rings import Ring
+from corolistener.sim.world.nodes import Daemon
 
 WATCHED_MS = 15_000
 EARLY_MS = 500
@@ -37,19 +36,19 @@ class Restart:
     """
 
     since: int
-    ring: "Ring"
+    ring: Ring
     others: dict[NodeId, "Daemon"]
     master: NodeId | None
     agreed: ConfigId
     files: tuple[ConfigId, ...]
-    next: "Daemon | None" = None
+    next: Daemon | None = None
 
 
 class Rest(NamedTuple):
     """The state of a stable cluster before a restart. `daemons`: the daemons of all nodes in the ring."""
 
-    ring: "Ring"
-    daemons: "dict[NodeId, Daemon]"
+    ring: Ring
+    daemons: dict[NodeId, Daemon]
     master: NodeId | None
     agreed: ConfigId
     files: tuple[ConfigId, ...]
@@ -60,17 +59,16 @@ class Rest(NamedTuple):
         return Restart(now, self.ring, others, self.master, self.agreed, self.files)
 
 
-class RestartChecker:
+class RestartChecker(Rule):
     """Checks restarts of daemons. `rested`: the nodes whose daemon was in a stable state at the last check."""
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.rested: dict[NodeId, Rest] = {}
         self.watched: dict[NodeId, Restart] = {}
         self.heard = 0
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, or None."""
         for node, rest in list(self.rested.items()):
             if self.world.daemons.get(node) is not rest.daemons[node]:
                 self.watched[node] = rest.ended(node, self.world.heap.now)
@@ -121,7 +119,7 @@ class RestartChecker:
             for s in states:
                 self.rested[s.me] = Rest(ring, daemons, s.elected.master, s.in_force.file, files)
 
-    def _at_rest(self, s: State, ring: "Ring") -> bool:
+    def _at_rest(self, s: State, ring: Ring) -> bool:
         group = s.group
         whole = group.ring == ring.id and group.settled and group.present == ring.nodes and not group.pending
         master = s.elected.master
@@ -158,10 +156,10 @@ class RestartChecker:
         """Return whether corosync.conf is unchanged on all members. A changed file could lead to a different master."""
         return all(file == each.agreed for file in self._files(each.ring))
 
-    def _files(self, ring: "Ring") -> tuple[ConfigId, ...]:
+    def _files(self, ring: Ring) -> tuple[ConfigId, ...]:
         return tuple(self.world.machines[node].disk.load()[0].id for node in ring.nodes)
 
 
-def _disturbed(daemon: "Daemon") -> bool:
+def _disturbed(daemon: Daemon) -> bool:
     """Return whether the daemon is paused, was asked to leave, or was made to fail."""
     return daemon.paused or bool(daemon.asked) or daemon.poisoned

@@ -9,15 +9,15 @@ if all of the following hold:
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from corolistener.core.membership.formation import NOWHERE
 from corolistener.core.model.edits import SetPriorities
-from corolistener.core.protocol.actions import PrepareConfig, TicketedAction
+from corolistener.core.protocol.actions import PrepareConfig, StartService, TicketedAction
+from corolistener.core.state import State
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.checkers.rule import Records, Rule
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world.nodes import Daemon
 
 KILLED_MS = 500
 """The time within which a daemon must kill the service after resuming from a pause."""
@@ -44,7 +44,7 @@ class Away:
 
     since: int
     dead: bool
-    known: "set[Daemon]" = field(default_factory=set)
+    known: set[Daemon] = field(default_factory=set)
     ring: tuple[NodeId, ...] = ()
     """The nodes that were in the same ring when the outage began."""
 
@@ -62,15 +62,15 @@ class Back:
     stood: bool = False
 
 
-class ServiceChecker:
+class ServiceChecker(Rule):
     """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup.
 
     The service may run twice if a daemon fails on an unreachable node. To recognize this case, the checker tracks which daemons
     have detected the outage of another daemon.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.away: dict[NodeId, Away] = {}
         self.back: dict[NodeId, Back] = {}
         self.acting: dict[NodeId, int] = {}
@@ -92,8 +92,7 @@ class ServiceChecker:
         sees a master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
 
-    def look(self) -> str | None:
-        """Return the first violation, or None."""
+    def look(self, able: dict[NodeId, State]) -> str | None:
         rings = self._rings()
         self._keep_account(rings)
         wrong = self._twice(None) or self._primaries() or self._started_too_soon(rings) or self._master_is_able(rings)
@@ -123,9 +122,12 @@ class ServiceChecker:
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"several nodes have a primary database: {found}" if len(found) > 1 else None
 
-    def before(self, node: NodeId) -> str | None:
+    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+        return self.before(machine, action) or self._swaps(machine.id, action)
+
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
         """Return a violation if the service would run on two nodes once this node starts the service."""
-        return self._twice(node)
+        return self._twice(machine.id) if isinstance(action, StartService) else None
 
     def _excused(self, node: NodeId, other: NodeId) -> bool:
         """Return whether the service is allowed to run on `node` although it also runs on `other`.
@@ -170,9 +172,9 @@ class ServiceChecker:
 
     # Tracking which outages and masters each daemon has seen
 
-    def _rings(self) -> "dict[object, list[Daemon]]":
+    def _rings(self) -> dict[object, list[Daemon]]:
         """Return all rings, each with its connected daemons."""
-        rings = dict[object, "list[Daemon]"]()
+        rings = dict[object, list[Daemon]]()
         for node, corosync in sorted(self.world.totem.nodes.items()):
             daemon = self.world.daemons.get(node)
             members = rings.setdefault(corosync.ring.id, [])
@@ -180,7 +182,7 @@ class ServiceChecker:
                 members.append(daemon)
         return rings
 
-    def _keep_account(self, rings: "dict[object, list[Daemon]]") -> None:
+    def _keep_account(self, rings: dict[object, list[Daemon]]) -> None:
         now = self.world.heap.now
         self._track_outages(now)
         self._track_masters()
@@ -197,7 +199,7 @@ class ServiceChecker:
 
     def _track_masters(self) -> None:
         """Record in `acting` and `deposed` which nodes are master, and which have lost mastership."""
-        health = self.world.checker.health
+        health = self.records.health
         acting = {node for node, daemon in self.world.daemons.items() if daemon.pump.core.state.role.acting}
         self.deposed |= (self.acting.keys() - acting) & self.world.daemons.keys()
         now = self.world.heap.now
@@ -224,13 +226,13 @@ class ServiceChecker:
             elif daemon is None and not away.dead:
                 self.away[node] = Away(now, dead=True, known=away.known, ring=away.ring)
 
-    def _who_knows(self, rings: "dict[object, list[Daemon]]") -> None:
+    def _who_knows(self, rings: dict[object, list[Daemon]]) -> None:
         """Record which daemons are aware of each daemon outage, and which masters each daemon has seen."""
         self._spread_outages(rings)
         for daemons in rings.values():
             self._spread_masters(daemons)
 
-    def _spread_outages(self, rings: "dict[object, list[Daemon]]") -> None:
+    def _spread_outages(self, rings: dict[object, list[Daemon]]) -> None:
         """Record which daemons know of an outage. A daemon knows if its ring contains the affected node or a daemon that
         knows."""
         now, timing = self.world.heap.now, self.world.options.timing
@@ -245,7 +247,7 @@ class ServiceChecker:
                 if there or (quiet_ms >= SEEN_MS and any(daemon in away.known for daemon in daemons)):
                     away.known |= {daemon for daemon in daemons if daemon.responsive and _settled(daemon)}
 
-    def _spread_masters(self, daemons: "list[Daemon]") -> None:
+    def _spread_masters(self, daemons: list[Daemon]) -> None:
         """Record which current and former masters the daemons of one ring know. These daemons share their knowledge."""
         acting = {daemon.machine.id for daemon in daemons if daemon.pump.core.state.role.acting}
         for daemon in daemons if acting else ():
@@ -265,7 +267,7 @@ class ServiceChecker:
     def _nodes(self, ring: object) -> Collection[NodeId]:
         return next(each.ring.nodes for each in self.world.totem.nodes.values() if each.ring.id == ring)
 
-    def _started_too_soon(self, rings: "dict[object, list[Daemon]]") -> str | None:
+    def _started_too_soon(self, rings: dict[object, list[Daemon]]) -> str | None:
         """Check that the cluster's first master did not act before the daemons of all nodes in the ring had time to start. Time
         that the daemons spent waiting in an earlier ring counts too."""
         now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
@@ -280,7 +282,7 @@ class ServiceChecker:
                     return f"the first master, node {acting[0].machine.id}, did not wait for the daemon of node {late[0]}"
         return None
 
-    def _still_awaited(self, ring: object, daemons: "list[Daemon]", master: "Daemon", wait_ms: int) -> list[NodeId]:
+    def _still_awaited(self, ring: object, daemons: list[Daemon], master: Daemon, wait_ms: int) -> list[NodeId]:
         """Return the ring's nodes whose daemon the master must still wait for. The wait for each node ends after `wait_ms`."""
         now = self.world.heap.now
         spoken = set(master.pump.core.state.group.peers)
@@ -289,7 +291,7 @@ class ServiceChecker:
         since = {node: min(self.together.get((daemon, node), now) for daemon in daemons) for node in out}
         return [node for node in out if now - since[node] < wait_ms]
 
-    def swaps(self, node: NodeId, action: TicketedAction) -> str | None:
+    def _swaps(self, node: NodeId, action: TicketedAction) -> str | None:
         """Check that a master swaps node priorities in corosync.conf only after a takeover from another master."""
         if not isinstance(action, PrepareConfig) or not isinstance(action.change, SetPriorities):
             return None
@@ -300,7 +302,7 @@ class ServiceChecker:
 
     # Ability to be master
 
-    def _master_is_able(self, rings: "dict[object, list[Daemon]]") -> str | None:
+    def _master_is_able(self, rings: dict[object, list[Daemon]]) -> str | None:
         """Check that a master with a local problem hands its role over to a node that has no such problem."""
         now = self.world.heap.now
         for ring, daemons in rings.items():
@@ -317,7 +319,7 @@ class ServiceChecker:
                 return f"master {node} cannot run the service and has not handed over to node {fit[0].machine.id} in time"
         return None
 
-    def _better(self, daemons: "list[Daemon]", acting: "Daemon") -> "list[Daemon]":
+    def _better(self, daemons: list[Daemon], acting: Daemon) -> list[Daemon]:
         """Return the daemons that could replace the master; an empty list if the master needs no replacement."""
         addressed = self.world.options.cloud is not None
         if not acting.machine.problems(addressed):
@@ -326,11 +328,11 @@ class ServiceChecker:
         return [daemon for daemon in able if daemon.responsive and _could_be_master(daemon, acting)]
 
 
-def _settled(daemon: "Daemon") -> bool:
+def _settled(daemon: Daemon) -> bool:
     return daemon.pump.core.state.group.settled
 
 
-def _could_be_master(daemon: "Daemon", acting: "Daemon") -> bool:
+def _could_be_master(daemon: Daemon, acting: Daemon) -> bool:
     """Return whether `daemon` could replace the master `acting`.
 
     The daemon must have the same corosync.conf as the master and must not be quarantined. The daemon's node must have been able

@@ -4,24 +4,24 @@ The votes are taken from the corosync.conf files on the disks. The checkers comp
 """
 
 from itertools import combinations
-from typing import TYPE_CHECKING
 
+from corolistener.core.model.config import ConfigId
+from corolistener.core.protocol.actions import InstallConfig, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.corosync import votequorum
+from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.corosync.rings import Ring
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.nodes import Daemon
 
 SLACK_MS = 50
 RECOUNTED_MS = 6000
 """The time within which a running daemon must restore a quorum that was lost only because votequorum miscounted."""
 
 
-class ClaimChecker:
+class ClaimChecker(Rule):
     """Checks that only nodes in a majority partition act.
 
     - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
@@ -31,23 +31,22 @@ class ClaimChecker:
       quorate before.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.most: dict[NodeId, int] = {}
         self.both: dict[tuple[NodeId, NodeId], int] = {}
         self.had: dict[NodeId, tuple[Daemon, Ring]] = {}
         self.stuck: dict[NodeId, int] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        """Return the first violation, or None."""
         return self._small_claim(able) or self._two_masters(able) or self._lost_count()
 
-    def costs_quorum(self, machine: Machine) -> str | None:
+    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
-        world, health, corosync = self.world, self.world.checker.health, self.world.totem.nodes.get(machine.id)
+        world, health, corosync = self.world, self.records.health, self.world.totem.nodes.get(machine.id)
         if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
             return None
-        if world.options.two_node or world.options.quorum.device:
+        if not isinstance(action, InstallConfig) or world.options.two_node or world.options.quorum.device:
             return None
         first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
         votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}

@@ -1,16 +1,13 @@
 """A virtual quorum device (corosync-qdevice and its arbiter): it votes for at most one ring at a time."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
+from corolistener.sim.corosync.process import Corosync
+from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.corosync.votequorum import total
 from corolistener.sim.heap import Chance, Heap
-
-if TYPE_CHECKING:
-    from corolistener.sim.corosync.rings import Ring
-    from corolistener.sim.corosync.totem import Totem
 
 LOOK_MS = (1500, 500, 3000)
 HANDOVER_MS = (800, 200, 3000)
@@ -27,13 +24,20 @@ class Arbiter:
     it delivers no more messages.
     """
 
-    def __init__(self, totem: "Totem", heap: Heap, chance: Chance, tell: Callable[[NodeId], None]) -> None:
-        self.totem, self.heap, self.chance, self.tell = totem, heap, chance, tell
+    def __init__(
+        self,
+        nodes: Mapping[NodeId, Corosync],
+        lives: Callable[[Ring], bool],
+        heap: Heap,
+        chance: Chance,
+        tell: Callable[[NodeId], None],
+    ) -> None:
+        self.nodes, self.lives, self.heap, self.chance, self.tell = nodes, lives, heap, chance, tell
         self.holder: Ring | None = None
         self.works = True
         self._free_at = 0
 
-    def formed(self, ring: "Ring", former: "list[Ring]") -> None:
+    def formed(self, ring: Ring, former: list[Ring]) -> None:
         """Handle a new ring, formed from nodes of the `former` rings.
 
         The new ring gets the device's vote at once if one of the `former` rings had the vote, or if the vote is free.
@@ -46,7 +50,7 @@ class Arbiter:
         """Give the device's vote to a ring that would be quorate with that vote. Do nothing if the holder is quorate."""
         if not self.works or self.heap.now < self._free_at:
             return
-        rings = {id(each.ring): each.ring for each in self.totem.nodes.values() if self.totem.lives(each.ring)}
+        rings = {id(each.ring): each.ring for each in self.nodes.values() if self.lives(each.ring)}
         better = [ring for ring in rings.values() if self._quorate_with(ring)]
         holder = self._holder()
         if not better or (holder is not None and self._quorate_with(holder)):
@@ -58,15 +62,15 @@ class Arbiter:
         else:
             self.move(best)
 
-    def move(self, ring: "Ring") -> None:
+    def move(self, ring: Ring) -> None:
         """Take the device's vote from the ring that holds it, and give the vote to `ring` after a delay."""
         if ring is not self.holder:
             self.take()
             self._free_at = self.heap.now + self.chance.vary(*HANDOVER_MS)
             self.heap.at(self._free_at, partial(self._hand_over, ring))
 
-    def _hand_over(self, ring: "Ring") -> None:
-        if self.works and self._holder() is None and self.totem.lives(ring):
+    def _hand_over(self, ring: Ring) -> None:
+        if self.works and self._holder() is None and self.lives(ring):
             self._grant(ring)
             self._news(ring)
         else:
@@ -85,21 +89,21 @@ class Arbiter:
         self.works = works
         self.look() if works else self.take()
 
-    def _grant(self, ring: "Ring") -> None:
+    def _grant(self, ring: Ring) -> None:
         self.holder = ring
         for each in ring.votes.values():
             each.casts = each.file.device > 0
 
-    def _news(self, ring: "Ring") -> None:
+    def _news(self, ring: Ring) -> None:
         for node in ring.votes:
             self.tell(node)
 
-    def _holder(self) -> "Ring | None":
+    def _holder(self) -> Ring | None:
         """Return the ring that has the device's vote. A broken ring may recover, so it keeps the vote until its last node has
         left."""
-        there = self.holder is not None and any(each.ring is self.holder for each in self.totem.nodes.values())
+        there = self.holder is not None and any(each.ring is self.holder for each in self.nodes.values())
         return self.holder if there else None
 
-    def _quorate_with(self, ring: "Ring") -> bool:
+    def _quorate_with(self, ring: Ring) -> bool:
         each = ring.votes.values()
         return sum(node.own for node in each) + max(node.file.device for node in each) >= max(node.quorum for node in each)

@@ -62,7 +62,7 @@ class Totem:
         self.quorum_first = False
         self.late: dict[NodeId, int] = {}
         """For each node, the delay in ms with which corosync will tell the group about the next disconnect of the daemon."""
-        self.arbiter = Arbiter(self, heap, chance, self._recounted)
+        self.arbiter = Arbiter(self.nodes, self.lives, heap, chance, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
         self.crossing = False

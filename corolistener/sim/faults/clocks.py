@@ -3,13 +3,10 @@
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 LOOK_MS = 100
 SPOKEN_MS = (500, 2000, 4000)
@@ -20,7 +17,7 @@ this wait, so the node is off in time.
 """
 
 
-def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _suspend_machine(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Suspend a node that is itself a virtual machine, including its clock, timers and watchdog. The node later resumes as if
     no time had passed."""
     daemon = world.daemons.get(node)
@@ -45,7 +42,7 @@ def _suspend_machine(world: "World", node: NodeId, words: Sequence[str]) -> Undo
     return end
 
 
-def _confirms_early(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _confirms_early(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate an operator who confirms too early that a node is off.
 
     corosync hangs on the node, so the node drops out of the ring but keeps acting under its lease. The operator confirms that

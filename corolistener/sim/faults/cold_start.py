@@ -3,19 +3,16 @@
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 BOOTS_MS = (0, 0, 300, 1500, 3000, 8000, 15_000, 30_000)
 DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
 
 
-def boot(world: "World", node: NodeId, boots_ms: int, later_ms: int = 0) -> None:
+def boot(world: World, node: NodeId, boots_ms: int, later_ms: int = 0) -> None:
     """Power the machine on. corosync starts after `boots_ms`, and the daemon starts `later_ms` after corosync."""
     if world.machines[node].powered:
         return
@@ -36,7 +33,7 @@ def boot(world: "World", node: NodeId, boots_ms: int, later_ms: int = 0) -> None
     world.heap.after(boots_ms + later_ms, partial(start, "daemon", machine.boot))
 
 
-def cold_start(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def cold_start(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Power-cycle all nodes. Each argument gives a machine's boot time in ms: `n3+8000`, or `n3+8000+2000` if the daemon starts
     2 s after corosync."""
     for other in world.machines:

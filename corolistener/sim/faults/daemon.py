@@ -6,17 +6,15 @@ In a simulation without VMs, these faults affect only the daemon or do nothing.
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.events import Delivered, Departure, GroupChanged
 from corolistener.core.protocol.messages import Message
 from corolistener.errors import InvariantViolation
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Drawn, Fault, Undo
+from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.settings import USUAL
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.world import World
 
 ASK_MS = 1000
 
@@ -32,7 +30,7 @@ class Poison(Delivered):
         raise InvariantViolation("poison", "no core can take this message in")
 
 
-def _restarted(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _restarted(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Restart the daemon, as an upgrade does.
 
     `words` contains two delays in ms:
@@ -46,12 +44,12 @@ def _restarted(world: "World", node: NodeId, words: Sequence[str]) -> None:
     world.heap.after(pause, partial(_begins, world, node, late))
 
 
-def _restart(world: "World", node: NodeId) -> None:
+def _restart(world: World, node: NodeId) -> None:
     world.daemon_ends(node, Departure.PROCDOWN)
     world.start_daemon(node)
 
 
-def see(world: "World", node: NodeId) -> None:
+def see(world: World, node: NodeId) -> None:
     """If this node's settings differ from the common settings, restore the common settings and restart the daemon."""
     vm_world = world.vm_world
     if vm_world is not None and (node in vm_world.blind or node in vm_world.other_settings):
@@ -60,7 +58,7 @@ def see(world: "World", node: NodeId) -> None:
         _restart(world, node)
 
 
-def _other_settings(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _other_settings(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with settings that differ from those of the other nodes. Each item of `words` is KEY=VALUE."""
     if world.vm_world is None or node not in world.daemons:
         return None
@@ -84,19 +82,19 @@ def _settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return tuple(dice.sample(words, dice.randint(1, len(words))))
 
 
-def _begins(world: "World", node: NodeId, late: int) -> None:
+def _begins(world: World, node: NodeId, late: int) -> None:
     if world.vm_world is not None:
         world.vm_world.unmeasured.add(node)
         world.wait(partial(_connected, node), lambda _: world.heap.after(late, partial(_measured, world, node)))
     world.start_daemon(node)
 
 
-def _connected(node: NodeId, world: "World") -> NodeId | None:
+def _connected(node: NodeId, world: World) -> NodeId | None:
     daemon = world.daemons.get(node)
     return node if daemon is not None and daemon.connected else None
 
 
-def _unmeasured(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _unmeasured(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Stop the hypervisor from reporting the node's capacity."""
     if world.vm_world is None:
         return None
@@ -105,13 +103,13 @@ def _unmeasured(world: "World", node: NodeId, words: Sequence[str]) -> Undo | No
     return partial(_measured, world, node)
 
 
-def _measured(world: "World", node: NodeId) -> None:
+def _measured(world: World, node: NodeId) -> None:
     if world.vm_world is not None:
         world.vm_world.unmeasured.discard(node)
         world.vm_world.measure(node)
 
 
-def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _poisoned(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Send this node a message that makes the core raise an exception. With the argument `all`, send it to the whole ring."""
     corosync = world.totem.nodes.get(node)
     nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
@@ -130,7 +128,7 @@ def _poisoned(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return end
 
 
-def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
+def _retires(world: World, node: NodeId, daemon: Daemon) -> None:
     """Simulate a daemon whose core has failed: leave the CPG group, then poll the group's membership."""
     if daemon.connected:
         daemon.connected = False
@@ -146,14 +144,14 @@ def _retires(world: "World", node: NodeId, daemon: "Daemon") -> None:
     look()
 
 
-def _stopped_twice(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _stopped_twice(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Send SIGTERM to the daemon twice, `words[0]` ms apart. The second signal requests a quick shutdown."""
     world.ask_to_leave(node)
     world.heap.after(int(words[0]), partial(world.ask_to_leave, node))
     return partial(world.start_daemon, node)
 
 
-def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _uri_removed(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with no hypervisor configured. With the argument `stopped`, also shut the daemon down 3 s later."""
     vm_world = world.vm_world
     if vm_world is None or node not in world.daemons:
@@ -166,7 +164,7 @@ def _uri_removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo | N
     return partial(see, world, node)
 
 
-def _all_stopped(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _all_stopped(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Shut down all nodes: ask the daemons to leave the cluster at intervals of 400 ms, in the order given in `words`."""
     for number, word in enumerate(words):
         other = NodeId(int(word.removeprefix("n")))
@@ -179,20 +177,20 @@ def _all_stopped(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return back
 
 
-def _all_cut(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _all_cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Cut all nodes off from each other."""
     world.totem.cut([[other] for other in world.machines])
     return lambda: world.totem.cut([])
 
 
-def _not_installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _not_installed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a node on which the daemon is not installed yet: terminate the daemon and disarm the watchdog."""
     world.daemon_ends(node, None)
     if world.vm_world is not None:
         world.vm_world.nodes[node].watchdog.disarm()
 
 
-def _installed(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _installed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Start the daemon for the first time."""
     world.start_daemon(node)
 

@@ -3,15 +3,12 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 Undo = Callable[[], None]
-Strike = Callable[["World", NodeId, Sequence[str]], Undo | None]
+Strike = Callable[[World, NodeId, Sequence[str]], Undo | None]
 Drawn = tuple[int, str, str, tuple[str, ...], int | None]
 """A generated fault: (time in ms, name, target, arguments, duration in ms)."""
 

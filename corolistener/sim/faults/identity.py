@@ -6,7 +6,6 @@ As in sim/faults/vms, a fault's argument is either a VM name such as `v1`, or th
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId, VmName
@@ -14,21 +13,18 @@ from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.faults.vms import LONG, _named, _vm_words
 from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.instances import BULKY, known_as, uuid_of
-from corolistener.sim.world.vm_changes import once_known
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.vms import VmWorld, once_known
+from corolistener.sim.world.world import World
 
 RENAMED_MS = 700
 
 
-def _restart(world: "World", node: NodeId) -> None:
+def _restart(world: World, node: NodeId) -> None:
     world.daemon_ends(node, Departure.PROCDOWN)
     world.heap.after(300, partial(world.start_daemon, node))
 
 
-def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _hides(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Change this node's settings so that the cluster does not adopt (start to manage) the VM, and restart the daemon."""
     if world.vm_world is None:
         return None
@@ -44,7 +40,7 @@ def _hides(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return end
 
 
-def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _lets_go(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate a user who marks the running VM as unmanaged in its metadata, and later removes the mark."""
     if world.vm_world is None:
         return None
@@ -68,7 +64,7 @@ def _lets_go(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return end
 
 
-def _twin(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _twin(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate a user who creates and starts a different VM with the same name on this node."""
     vm_world, name = world.vm_world, _named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms or not _able(vm_world, world, node):
@@ -95,7 +91,7 @@ def end_twin(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
         hypervisor.define(name, "")
 
 
-def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _renamed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who shuts the VM down, renames it, and starts it again on the same node."""
     vm_world, name = world.vm_world, _named(world, node, words[0])
     runs = sorted(vm_world.executions.now.get(name, {})) if vm_world is not None else []
@@ -120,7 +116,7 @@ def _renamed(world: "World", node: NodeId, words: Sequence[str]) -> None:
     world.heap.after(RENAMED_MS, again)
 
 
-def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _undefined(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who undefines the running VM on all nodes."""
     name = _named(world, node, words[0])
     if world.vm_world is not None:
@@ -128,7 +124,7 @@ def _undefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
             at.hypervisor.define(name, "")
 
 
-def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _grows(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Enlarge the VM's definition beyond the size limit of the definition store, and later revert that change."""
     vm_world, name = world.vm_world, _named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
@@ -145,7 +141,7 @@ def _grows(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return lambda: write(vms[name].definition)
 
 
-def _able(vm_world: "VmWorld", world: "World", node: NodeId) -> bool:
+def _able(vm_world: VmWorld, world: World, node: NodeId) -> bool:
     hypervisor = vm_world.nodes[node].hypervisor
     return world.machines[node].powered and hypervisor.answers and not hypervisor.frozen
 

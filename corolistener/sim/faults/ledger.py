@@ -13,19 +13,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.rows import Version
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.ledger_disk import Backup, Memory
 from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 
-def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def goes_back(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Power the node off and replace its ledger file.
 
     `words` selects the replacement: `backup 5` is the fifth newest backup, `snapshot 1` is the newest suitable disk snapshot,
@@ -44,12 +41,12 @@ def goes_back(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None
     return partial(world.power_on, node)
 
 
-def _went_back(world: "World", node: NodeId) -> bool:
+def _went_back(world: World, node: NodeId) -> bool:
     """Return whether the ledger file was rolled back and has not been completely rewritten since then."""
     return world.machines[node].went_back == world.machines[node].memory.writes or bool(world.machines[node].memory.doubt)
 
 
-def _source(world: "World", node: NodeId, how: str, which: str, others: list[Memory]) -> Backup | None:
+def _source(world: World, node: NodeId, how: str, which: str, others: list[Memory]) -> Backup | None:
     memory = world.machines[node].memory
     if how == "clone":
         other = world.machines.get(NodeId(int(which.removeprefix("n"))))
@@ -60,7 +57,7 @@ def _source(world: "World", node: NodeId, how: str, which: str, others: list[Mem
     return backups[-min(int(which), len(backups))] if backups else None
 
 
-def _snapshots(world: "World", node: NodeId, others: list[Memory]) -> list[Backup]:
+def _snapshots(world: World, node: NodeId, others: list[Memory]) -> list[Backup]:
     """Return this node's backups that every other node could detect as outdated from the data on its own disk."""
     if any(each.doubt for each in others) or any(machine.went_back is not None for machine in world.machines.values()):
         return []

@@ -4,20 +4,17 @@ import hashlib
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.edits import PushText
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 FOUND_MS = 30_000
 """The time until corosync discovers the MTU of a path, in ms. Packets that are too large are lost until then."""
 
 
-def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _narrow(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Reduce the MTU of this node's network port. corosync detects the change only after FOUND_MS."""
     world.totem.narrow[node] = int(words[0])
     found = partial(world.totem.widen, node)
@@ -25,7 +22,7 @@ def _narrow(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return found
 
 
-def _stalls(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _stalls(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Stall this node's ring: it delivers no messages, but its membership does not change."""
     if node not in world.totem.nodes:
         return lambda: None
@@ -44,7 +41,7 @@ def long_text(text: bytes, size: int) -> bytes:
     return text + remark
 
 
-def _long(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _long(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate an operator who pushes a very large corosync.conf to the cluster."""
     world.ask(node, PushText(long_text(world.machines[node].disk.text, int(words[0]))))
 

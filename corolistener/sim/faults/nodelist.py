@@ -7,16 +7,13 @@ simulated operator sends each request to any node that responds, and retries unt
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.edits import AddNode, RemoveNode
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Drawn, Fault, Undo
 from corolistener.sim.machine.conffile import cluster_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 ADDRESS = "172.31.224.%d"
 AGAIN_MS = 2000
@@ -25,23 +22,23 @@ REMOVALS = 12
 AWAY_MS = (4000, 20_000, 40_000)
 
 
-def file_with(world: "World", node: NodeId) -> bytes | None:
+def file_with(world: World, node: NodeId) -> bytes | None:
     """Return the cluster's current corosync.conf, for copying to the new node; None if the file does not list that node yet."""
     newest = _newest(world)
     return newest if newest and cluster_of(newest).node(node) is not None else None
 
 
-def _newest(world: "World") -> bytes:
+def _newest(world: World) -> bytes:
     return max((_in_force(world, other) for other in world.daemons), default=(ConfigId(), b""))[1]
 
 
-def _in_force(world: "World", node: NodeId) -> tuple[ConfigId, bytes]:
+def _in_force(world: World, node: NodeId) -> tuple[ConfigId, bytes]:
     cluster, text = world.machines[node].disk.load()
     agreed = world.daemons[node].pump.core.state.in_force.file
     return (agreed, text) if cluster.id == agreed else (ConfigId(), b"")
 
 
-def join(world: "World", node: NodeId) -> bool:
+def join(world: World, node: NodeId) -> bool:
     """Make one attempt to add the node to the cluster. If the cluster's current corosync.conf already lists the node, copy the
     file to the node, start the machine and return True."""
     machine = world.machines[node]
@@ -56,31 +53,31 @@ def join(world: "World", node: NodeId) -> bool:
     return True
 
 
-def _all_there(world: "World") -> bool:
+def _all_there(world: World) -> bool:
     newest = _newest(world)
     listed = {entry.id for entry in cluster_of(newest).nodes} if newest else set[NodeId]()
     rings = {world.totem.nodes[node].ring.nodes if node in world.totem.nodes else () for node in listed}
     return len(rings) == 1 and listed <= world.daemons.keys()
 
 
-def _ask(world: "World", node: NodeId, change: AddNode | RemoveNode) -> None:
+def _ask(world: World, node: NodeId, change: AddNode | RemoveNode) -> None:
     """Send the request to a node other than `node`. Each attempt uses the next node in turn."""
     others = [other for other in sorted(world.daemons) if other != node]
     if others:
         world.ask(others[world.requests % len(others)], change)
 
 
-def joining(world: "World", node: NodeId) -> None:
+def joining(world: World, node: NodeId) -> None:
     """Keep trying to add the node to the cluster until the addition succeeds."""
     if not join(world, node):
         world.heap.after(AGAIN_MS, partial(joining, world, node))
 
 
-def _joins(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _joins(world: World, node: NodeId, words: Sequence[str]) -> None:
     joining(world, node)
 
 
-def _removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _removed(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Switch the node off and remove it from the nodelist. When the fault ends, the node is added again and started."""
     world.power_off(node)
     gone = True
@@ -101,7 +98,7 @@ def _removed(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return back
 
 
-def outside(world: "World") -> list[NodeId]:
+def outside(world: World) -> list[NodeId]:
     """Return the nodes that are powered off or missing from the cluster's current corosync.conf."""
     return [node for node, machine in world.machines.items() if not machine.powered or file_with(world, node) is None]
 

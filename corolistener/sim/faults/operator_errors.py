@@ -6,21 +6,19 @@ node's daemon works again.
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.config import ProofKind
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.nodes import Daemon
+from corolistener.sim.world.world import World
 
 CONFIRMS_AFTER_MS = 9000
 """How long the operator waits before confirming that a node is off. After this time the node has left the ring, and even the
 longest lease of the random runs has expired."""
 
 
-def _misjudged(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _misjudged(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Isolate a node and pause its daemon, so that its VMs keep running. Then make a false report that the node is off.
 
     `words[0]` selects the source of the report: an `operator` who confirms without checking, or a fence `agent` that reports
@@ -49,7 +47,7 @@ def _misjudged(world: "World", node: NodeId, words: Sequence[str]) -> Undo | Non
     return end
 
 
-def _errs(world: "World", daemon: "Daemon") -> bool:
+def _errs(world: World, daemon: Daemon) -> bool:
     """Return whether the node may be falsely reported as off now. If so, allow its running VMs to also run on another node.
 
     The false report must affect only these VMs, so that all other checks stay strict. Therefore the node must not run the

@@ -3,18 +3,15 @@
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.reports import Pause
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.faults.vms import named, vm_words
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 
-def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _full(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Make the storage full for this node, or for every node if the argument is `all`."""
     if world.vm_world is None:
         return None
@@ -31,14 +28,14 @@ def _full(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return end
 
 
-def _busy(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _busy(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who dumps a VM or saves it to a file. The VM is paused for a while and then resumes automatically."""
     if world.vm_world is not None:
         for at in world.vm_world.nodes.values():
             at.hypervisor.be_busy(named(world, node, words[0]), world.chance.vary(5000, 100, 50_000))
 
 
-def _panics(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _panics(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate the crash of a guest whose definition has on_crash=preserve."""
     if world.vm_world is not None:
         world.vm_world.users.crashes(named(world, node, words[0]), world.heap.now)

@@ -4,15 +4,12 @@ daemon only after the new daemon has joined."""
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.rings import Item
 from corolistener.sim.faults.fault import Drawn, Fault, Undo
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.world import World
 
 FIRST_PID = 90_000
 SAYS_MS = 300
@@ -21,7 +18,7 @@ REMEMBERED = 60
 STARTS_MS = 200
 
 
-def _second_process(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _second_process(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """An unrelated program on this node joins the CPG group, sends garbage, and replays messages from the group."""
     corosync, pid = world.totem.nodes.get(node), FIRST_PID + world.heap.now % 10_000
     there = [corosync is not None]
@@ -45,7 +42,7 @@ def _second_process(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return leave
 
 
-def _late_leave(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _late_leave(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Kill and restart the daemon. corosync reports the exit of the old process only after the restart."""
     if node in world.daemons and world.daemons[node].connected:
         world.totem.late[node] = int(words[0])

@@ -4,26 +4,23 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.ids import NodeId
 from corolistener.sim.faults.fault import Drawn, Fault, Undo
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
-from corolistener.sim.faults.operator_errors import ERROR_FAULTS
 from corolistener.sim.faults.service import KILLS_FAIL
 from corolistener.sim.faults.vms import ITS, VM_FAULTS, named, vm_words
 from corolistener.sim.machine.executions import NEWS_MS
-from corolistener.sim.world.vm_changes import REVISED, once_known
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.machine.instances import REVISED
+from corolistener.sim.world.vms import once_known
+from corolistener.sim.world.world import World
 
 SHARE = 1 / 3
 LATE_MS = 600
 
 
-def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _redefined(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Change a running VM's definition, as a snapshot or a new device does. Does nothing while the VM is migrating."""
     vm_world, name, now = world.vm_world, named(world, node, words[0]), world.heap.now
     if vm_world is None or name not in vm_world.users.vms:
@@ -40,26 +37,26 @@ def _redefined(world: "World", node: NodeId, words: Sequence[str]) -> None:
     once_known(vm_world, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now}))
 
 
-def _events_late(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _events_late(world: World, node: NodeId, words: Sequence[str]) -> None:
     """From now on, delay the events of all hypervisors by up to LATE_MS, as on busy hosts."""
     if world.vm_world is not None:
         for at in world.vm_world.nodes.values():
             at.hypervisor.lag_ms = LATE_MS - NEWS_MS[2]
 
 
-def _migration_network(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _migration_network(world: World, node: NodeId, words: Sequence[str]) -> None:
     """From now on, migrations use a network of their own, so they continue when the ring is cut."""
     if world.vm_world is not None:
         world.vm_world.own_network = True
 
 
-def _both_run(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _both_run(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Migrate a VM away from this node. The hypervisor then resumes the source instance, although the VM runs on the target."""
     VM_FAULTS["operator-moves"].strike(world, node, (ITS, "n0", "live"))
     return VM_FAULTS["vm-hangs"].strike(world, node, ("vm-migrate-both",))
 
 
-def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _forgets(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate `vm forget`. With a second argument, the user shuts the VM down that many ms before the request."""
     vm_world, name = world.vm_world, named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
@@ -72,7 +69,7 @@ def _forgets(world: "World", node: NodeId, words: Sequence[str]) -> None:
         vm_world.request(node, ForgetRequest(name))
 
 
-def _recreated(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _recreated(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Shut a VM down and undefine it. After `words[1]` ms, create a VM with the same name and a new UUID on this node."""
     vm_world, name = world.vm_world, named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
@@ -91,7 +88,7 @@ def _vm_and_delay(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (*vm_words(dice, nodes), str(dice.choice((50, 700, 4000))))
 
 
-EXTRA_FAULTS: dict[str, Fault] = {
+USER_FAULTS: dict[str, Fault] = {
     "vm-redefined": Fault(_redefined, 3, (), vm_words),
     "events-late": Fault(_events_late),
     "migration-network": Fault(_migration_network, 3),
@@ -99,20 +96,19 @@ EXTRA_FAULTS: dict[str, Fault] = {
     "migration-doubles": Fault(_both_run, 1, (12_000, 25_000)),
     "operator-forgets": Fault(_forgets, 2, (), lambda dice, nodes: _vm_and_delay(dice, nodes)[: dice.randint(1, 2)]),
     "vm-recreated": Fault(_recreated, 1, (), _vm_and_delay),
-    **ERROR_FAULTS,
 }
 """Maps the fault names in stories and random runs to their definitions."""
 
 
-def extra_faults(seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> list[Drawn]:
-    """Generate faults from EXTRA_FAULTS, at most `Fault.weight` faults of each kind.
+def extra_faults(kinds: dict[str, Fault], seed: int, nodes: Sequence[NodeId], now: int, ends: int) -> list[Drawn]:
+    """Generate faults of these kinds, at most `Fault.weight` faults of each kind.
 
     Each kind has its own random generator, so that a new kind does not change the other values generated from the seed.
     """
     found: list[Drawn] = []
     if Random(f"extra {seed}").random() >= SHARE:
         return found
-    for name, fault in EXTRA_FAULTS.items():
+    for name, fault in kinds.items():
         dice = Random(f"{name} {seed}")
         for _ in range(dice.randint(0, fault.weight)):
             lasts = dice.choice(fault.lasts) if fault.lasts else None

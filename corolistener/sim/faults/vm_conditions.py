@@ -1,31 +1,28 @@
 """Conditions about VMs that can trigger a fault. Each function returns a node that meets the condition, or None."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.messages import Append, Message, Term
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.world.world import World
 
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
-
-Predicate = Callable[["World"], NodeId | None]
+Predicate = Callable[[World], NodeId | None]
 
 
-def _states(world: "World") -> dict[NodeId, State]:
+def _states(world: World) -> dict[NodeId, State]:
     if world.vm_world is None:
         return {}
     return {node: daemon.pump.core.state for node, daemon in world.daemons.items() if daemon.responsive}
 
 
-def _fencing(world: "World") -> NodeId | None:
+def _fencing(world: World) -> NodeId | None:
     """Return the master if it is currently fencing a node."""
     at_work = (n for n, s in _states(world).items() if any(each.ticket is not None for each in s.fencing.attempts.values()))
     return min(at_work, default=None)
 
 
-def _fenced(world: "World") -> NodeId | None:
+def _fenced(world: World) -> NodeId | None:
     """Return a node that is currently being fenced."""
     for s in _states(world).values():
         for node, each in s.fencing.attempts.items():
@@ -34,12 +31,12 @@ def _fenced(world: "World") -> NodeId | None:
     return None
 
 
-def _owing(world: "World") -> NodeId | None:
+def _owing(world: World) -> NodeId | None:
     """Return the master if it is waiting for proof that a lost node runs nothing."""
     return min((n for n, s in _states(world).items() if s.role.acting and s.fencing.gone), default=None)
 
 
-def _placed_not_running(world: "World") -> NodeId | None:
+def _placed_not_running(world: World) -> NodeId | None:
     """Return a node on which a VM has just been placed and does not run yet."""
     for node, s in _states(world).items():
         if any(instance.risky for instance in s.instances.vms.values()):
@@ -47,19 +44,19 @@ def _placed_not_running(world: "World") -> NodeId | None:
     return None
 
 
-def _suspending(world: "World") -> NodeId | None:
+def _suspending(world: World) -> NodeId | None:
     for node, s in _states(world).items():
         if any(instance.ticket is not None and not instance.risky for instance in s.instances.vms.values()):
             return node
     return None
 
 
-def _recording(world: "World") -> NodeId | None:
+def _recording(world: World) -> NodeId | None:
     return min((n for n, s in _states(world).items() if s.replica.writing is not None), default=None)
 
 
 def _on_the_wire(kind: type[Message]) -> Predicate:
-    def sender(world: "World") -> NodeId | None:
+    def sender(world: World) -> NodeId | None:
         when, node = world.sent.get(kind, (-1, NodeId(0)))
         return node if world.vm_world is not None and when == world.heap.now else None
 
@@ -69,7 +66,7 @@ def _on_the_wire(kind: type[Message]) -> Predicate:
 def _migrating(side: str) -> Predicate:
     """Return the source or the target of a migration."""
 
-    def node_of(world: "World") -> NodeId | None:
+    def node_of(world: World) -> NodeId | None:
         for s in _states(world).values():
             for name in sorted(s.replica.ledger.moving):
                 row = s.replica.ledger.placements[name]
@@ -79,7 +76,7 @@ def _migrating(side: str) -> Predicate:
     return node_of
 
 
-def _half_gone(world: "World") -> NodeId | None:
+def _half_gone(world: World) -> NodeId | None:
     """Return a node that is sending a VM's memory in a migration."""
     if world.vm_world is not None:
         for node, at in world.vm_world.nodes.items():
@@ -88,7 +85,7 @@ def _half_gone(world: "World") -> NodeId | None:
     return None
 
 
-def _half_here(world: "World") -> NodeId | None:
+def _half_here(world: World) -> NodeId | None:
     """Return the node that has received a part of a VM's memory."""
     if world.vm_world is not None:
         for node, at in world.vm_world.nodes.items():

@@ -7,22 +7,19 @@ fault's argument, the keyword `its` selects a VM of the affected node, preferabl
 from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest, StopRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.agents import Manner
-from corolistener.sim.world.vms import STORAGE, read_vm
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.options import STORAGE, read_vm
+from corolistener.sim.world.world import World
 
 VMS_MOST = 60
 ITS = "its"
 
 
-def _named(world: "World", node: NodeId, word: str) -> VmName:
+def _named(world: World, node: NodeId, word: str) -> VmName:
     """Return the VM name for the argument `word`. The keyword `its` gives a VM of this node, or else an unused name."""
     if word != ITS or world.vm_world is None:
         return VmName(word)
@@ -30,19 +27,19 @@ def _named(world: "World", node: NodeId, word: str) -> VmName:
     return rows[0].vm.name if rows else VmName(ITS)
 
 
-def _created(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _created(world: World, node: NodeId, words: Sequence[str]) -> None:
     if world.vm_world is not None and VmName(words[0]) not in world.vm_world.users.vms:
         world.vm_world.create(read_vm(VmName(words[0]), words[1:]), node)
 
 
-def _user_starts(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _user_starts(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who starts a VM on this node, even if the VM is placed on another node."""
     name = _named(world, node, words[0])
     if world.vm_world is not None and name in world.vm_world.users.vms:
         world.vm_world.start(name, node)
 
 
-def _user_starts_again(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _user_starts_again(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who starts a shut-down VM again on its assigned node."""
     name, vm_world = _named(world, node, words[0]), world.vm_world
     row = vm_world.newest().placements.get(name) if vm_world is not None else None
@@ -50,19 +47,19 @@ def _user_starts_again(world: "World", node: NodeId, words: Sequence[str]) -> No
         vm_world.start(name, row.node)
 
 
-def _user_stops(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _user_stops(world: World, node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
     if world.vm_world is not None and name in world.vm_world.users.vms:
         world.vm_world.shut_down(name)
 
 
-def _user_suspends(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _user_suspends(world: World, node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
     if world.vm_world is not None:
         world.vm_world.suspend(name)
 
 
-def _crashes(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _crashes(world: World, node: NodeId, words: Sequence[str]) -> None:
     name = _named(world, node, words[0])
     if world.vm_world is not None:
         world.vm_world.users.crashes(name, world.heap.now)
@@ -70,7 +67,7 @@ def _crashes(world: "World", node: NodeId, words: Sequence[str]) -> None:
             at.hypervisor.end_by_hand(name, by_user=False)
 
 
-def _hangs(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _hangs(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Make the VM actions named in `words` hang (for example `vm-start`) or fail (for example `vm-start-fails`)."""
     hung = world.machines[node].hung
     hung.update(words)
@@ -83,20 +80,20 @@ def _hangs(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return end
 
 
-def _hypervisor(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _hypervisor(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if world.vm_world is None:
         return None
     world.vm_world.stop_hypervisor(node)
     return partial(world.vm_world.start_hypervisor, node)
 
 
-def _memory(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _memory(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     memory = world.machines[node].memory
     memory.full = True
     return partial(setattr, memory, "full", False)
 
 
-def _storage(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _storage(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if world.vm_world is None:
         return None
     storages = world.vm_world.nodes[node].hypervisor.storages
@@ -104,7 +101,7 @@ def _storage(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return partial(storages.add, STORAGE)
 
 
-def _agent(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _agent(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if world.vm_world is None:
         return None
     agent = world.vm_world.nodes[node].agent
@@ -112,7 +109,7 @@ def _agent(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return partial(setattr, agent, "manner", Manner.WORKS)
 
 
-def _confirms(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _confirms(world: World, node: NodeId, words: Sequence[str]) -> None:
     """An operator checks which nodes are powered off, and sends a confirmation for each of them to this node's daemon."""
     if world.vm_world is not None:
         for other in world.vm_world.nodes:
@@ -120,7 +117,7 @@ def _confirms(world: "World", node: NodeId, words: Sequence[str]) -> None:
                 world.vm_world.confirm(node, other)
 
 
-def _panic(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _panic(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if world.vm_world is None:
         return None
     world.vm_world.alarm(node, calm=False, reason="drill")
@@ -132,7 +129,7 @@ def _panic(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
     return end
 
 
-def _all_power(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
+def _all_power(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Cut the power of all nodes, and power them on again in the given order, 1.5 s apart."""
     for other in world.machines:
         world.power_off(other)
@@ -145,24 +142,24 @@ def _all_power(world: "World", node: NodeId, words: Sequence[str]) -> Undo:
     return back
 
 
-def _moves(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _moves(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, MoveRequest(_named(world, node, words[0]), _to(words[1]), words[2] == "live"))
 
 
-def _starts(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _starts(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, StartRequest(_named(world, node, words[0]), _to(words[1])))
 
 
-def _stops(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _stops(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, StopRequest(_named(world, node, words[0])))
 
 
-def _request(world: "World", node: NodeId, request: MoveRequest | StartRequest | StopRequest) -> None:
+def _request(world: World, node: NodeId, request: MoveRequest | StartRequest | StopRequest) -> None:
     if world.vm_world is not None and request.name in world.vm_world.users.vms:
         world.vm_world.request(node, request)
 
 
-def _fills(world: "World", node: NodeId, words: Sequence[str]) -> None:
+def _fills(world: World, node: NodeId, words: Sequence[str]) -> None:
     """An operator moves `words[0]` VMs to this node, for example because the node has rejoined without VMs."""
     vm_world = world.vm_world
     if vm_world is None:
@@ -173,7 +170,7 @@ def _fills(world: "World", node: NodeId, words: Sequence[str]) -> None:
             vm_world.request(at, MoveRequest(row.vm.name, node, live=True))
 
 
-def _drains(world: "World", node: NodeId, words: Sequence[str]) -> Undo | None:
+def _drains(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate an operator who puts this node into maintenance, with or without a drain, and later ends the maintenance."""
     vm_world = world.vm_world
     if vm_world is None:

@@ -11,6 +11,8 @@ from corolistener.ids import VmName
 from corolistener.wire import values
 
 UUID = "uuid-of-"
+REVISED = "-at-"
+"""The separator in a simulated VM definition between the hash and the time of the last change."""
 BULKY, BULK = "bulky-", TEXT_MOST
 """A VM definition with the prefix BULKY is padded with BULK bytes, so that the definition is too large to store."""
 

@@ -12,8 +12,7 @@ from corolistener.core.model.config import Serving
 from corolistener.ids import NodeId
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs.seeds import Plan
-from corolistener.sim.world.vms import read_options
-from corolistener.sim.world.world import Options
+from corolistener.sim.world.options import Options, read_options
 
 CREATED_MS, BEGIN_MS = 3000, 7000
 """The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""

@@ -5,8 +5,9 @@ from collections.abc import Collection, Sequence
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.checker import Checker
 from corolistener.sim.corosync.votequorum import QuorumOptions
-from corolistener.sim.world.vms import VmOptions, VmWorld
-from corolistener.sim.world.world import Options, World
+from corolistener.sim.world.options import Options, VmOptions
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import World
 
 PLAIN = QuorumOptions()
 

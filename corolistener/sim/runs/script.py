@@ -28,7 +28,8 @@ from corolistener.sim.runs import cluster, seeds
 from corolistener.sim.runs.script_faults import FaultVerbs
 from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
 from corolistener.sim.world import corosync_lane
-from corolistener.sim.world.world import Options, World
+from corolistener.sim.world.options import Options
+from corolistener.sim.world.world import World
 
 HIDDEN = {
     NoteCode.ADDRESS_DROPPED,

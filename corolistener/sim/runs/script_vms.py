@@ -39,7 +39,8 @@ from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.runs import cluster
-from corolistener.sim.world.vms import STORAGE, VmWorld, read_options, read_vm, span_ms
+from corolistener.sim.world.options import STORAGE, read_options, read_vm, span_ms
+from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
 from corolistener.wire import former
 

@@ -20,16 +20,26 @@ from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.nodelist import draw_lists
 from corolistener.sim.faults.processes import other_processes
-from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, FAULTS, IT, MASTER, MORE_FAULTS, Entry, entry, inject
+from corolistener.sim.faults.registry import (
+    ALL_CONDITIONS,
+    ALL_FAULTS,
+    EXTRA_FAULTS,
+    FAULTS,
+    FAULTS_WITH_VMS,
+    IT,
+    MASTER,
+    Entry,
+    entry,
+    inject,
+)
 from corolistener.sim.faults.user import extra_faults
-from corolistener.sim.faults.vms import VM_FAULTS
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import episodes
 from corolistener.sim.runs.seeds_vms import draw_vms
 from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
-from corolistener.sim.world.vms import read_options
-from corolistener.sim.world.world import Options, Predicate, World
+from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.world.world import Predicate, World
 
 NODES_LEAST, NODES_MOST = 2, 9
 FAULTS_MS = 60_000
@@ -139,7 +149,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
     names = [NodeId(number) for number in range(1, count + 1)]
     boots, now = _boots(dice, names)
-    now_first, faults = now, {**FAULTS, **VM_FAULTS, **MORE_FAULTS} if vms else FAULTS
+    now_first, faults = now, FAULTS_WITH_VMS if vms else FAULTS
     weights = _weights(dice, faults)
     quorum_first, ends = dice.random() < 0.3, now + faults_ms
     entries: list[Entry] = []
@@ -168,7 +178,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
             entries += _installation(dice, seed, boots, entries, now, drawn.excluded)
         if dice.random() < IDENTITIES:
             entries += _identities(dice, names, ends - faults_ms, ends, drawn.excluded)
-        entries += [Entry(*each) for each in extra_faults(seed, names, ends - faults_ms, ends)]
+        entries += [Entry(*each) for each in extra_faults(EXTRA_FAULTS, seed, names, ends - faults_ms, ends)]
     entries += [Entry(*each) for each in other_processes(seed, names, now_first, ends, "suspend" in " ".join(words))]
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
@@ -356,7 +366,7 @@ def outage(world: World, fault: str) -> None:
     inject(world, entry(f"at {world.heap.now}ms {fault} {MASTER}|n1"))
     world.pass_time(NOTICED_MS)
     for _ in range(OUTAGE_MS // 500):
-        if not world.checker.progress.owed:
+        if not world.checker.owes():
             return
         world.pass_time(500)
 

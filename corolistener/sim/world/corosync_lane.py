@@ -1,22 +1,19 @@
 """Executes the actions that daemons send to the simulated corosync, and reports the link status to the daemons."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from corolistener.core.protocol.actions import KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
 from corolistener.ids import NodeId
+from corolistener.sim.world.nodes import Nodes
 
 SURVEY_MS = 1000
 """The interval at which a daemon without a lease polls which nodes can reach each other."""
 
 Asked = KillNode | TellExpected | StopCorosync | StartCorosync
 
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
 
-
-def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
+def carry_out(world: Nodes, node: NodeId, action: Asked) -> Outcome:
     """Execute the action immediately."""
     match action:
         case KillNode():
@@ -35,18 +32,18 @@ def carry_out(world: "World", node: NodeId, action: Asked) -> Outcome:
     return Outcome(Result.DONE)
 
 
-def start(world: "World", node: NodeId) -> None:
+def start(world: Nodes, node: NodeId) -> None:
     """Start corosync again after this node's daemon has stopped it."""
     world.machines[node].out = False
     world.start_corosync(node)
 
 
-def _matters(world: "World") -> bool:
+def _matters(world: Nodes) -> bool:
     """Return whether some nodes cannot reach each other, or a daemon has stopped its corosync because of broken links."""
     return bool(world.totem.deaf) or any(machine.out for machine in world.machines.values())
 
 
-def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
+def hush(world: Nodes, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
     """Block the traffic between exactly these pairs of nodes, and start reporting the link status to daemons that poll it."""
     idle = not _matters(world)
     world.totem.hush(pairs)
@@ -54,7 +51,7 @@ def hush(world: "World", pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
         _survey(world)
 
 
-def _survey(world: "World") -> None:
+def _survey(world: Nodes) -> None:
     """Report the link status to the daemons that poll it. Repeat every SURVEY_MS while a link is blocked or a daemon keeps its
     corosync stopped."""
     for node, daemon in sorted(world.daemons.items()):
@@ -64,13 +61,13 @@ def _survey(world: "World") -> None:
         world.heap.after(SURVEY_MS, lambda: _survey(world))
 
 
-def _linked(world: "World", node: NodeId) -> tuple[NodeId, ...]:
+def _linked(world: Nodes, node: NodeId) -> tuple[NodeId, ...]:
     """Return the nodes to which this node's corosync has a working link. Returns () if corosync is not running here."""
     running = [other for other, corosync in world.totem.nodes.items() if not corosync.frozen]
     return tuple(sorted(other for other in running if node in running and other != node and world.totem.hears(node, other)))
 
 
-def _links(world: "World", me: NodeId) -> tuple[tuple[NodeId, tuple[NodeId, ...]], ...]:
+def _links(world: Nodes, me: NodeId) -> tuple[tuple[NodeId, tuple[NodeId, ...]], ...]:
     """Return the connected links of this node, and of every other node whose daemon is reachable from this node."""
     answer = [node for node, daemon in world.daemons.items() if daemon.responsive and world.totem.hears(me, node)]
     links = {node: _linked(world, node) for node in {me, *answer}}

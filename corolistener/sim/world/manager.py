@@ -1,19 +1,16 @@
 """Simulates a VMmanager that relocates VMs itself (`[service] relocate`), including the mistakes that a real one may make."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import RelocateVms, TicketedAction
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.requests import StartRequest
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.nodes import Nodes
 
 
-def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | None:
+def carry_out(world: Nodes, at: NodeId, action: TicketedAction) -> Outcome | None:
     """Handle RelocateVms like a careless manager: request the start of each VM on all nodes at once, in reverse node order, and
     report success without waiting for the starts.
 
@@ -28,7 +25,7 @@ def carry_out(world: "World", at: NodeId, action: TicketedAction) -> Outcome | N
     return Outcome(Result.DONE)
 
 
-def _start(world: "World", at: NodeId, row: Placed, action: RelocateVms) -> None:
+def _start(world: Nodes, at: NodeId, row: Placed, action: RelocateVms) -> None:
     daemon = world.daemons.get(at)
     if daemon is None or daemon.pump.core.state.replica.ledger.placements.get(row.vm.name) != row:
         return  # like the shipped hook, skip a VM that an operator has stopped in the meantime

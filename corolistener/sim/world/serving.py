@@ -1,16 +1,12 @@
 """Simulates the cleanup program (cli/let_go), the service settings, and the check of whether a node can be master."""
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.model.config import Serving
 from corolistener.core.protocol.events import Departure, Probed
 from corolistener.core.protocol.messages import DutiesReleased
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.rings import Item
+from corolistener.sim.world.nodes import Nodes
 from corolistener.wire import ring as wire
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
 
 PROBE_MS = (2000, 100, 5000)
 LET_GO_PID = 80_000
@@ -18,7 +14,7 @@ SAYING_MS = 30
 """How long the cleanup program (cli/let_go) stays in the CPG group, in ms."""
 
 
-def let_go(world: "World", node: NodeId) -> None:
+def let_go(world: Nodes, node: NodeId) -> None:
     """Simulate cli/let_go after a daemon's final exit: release cloud IP, locks and service, and inform the other nodes."""
     machine = world.machines[node]
     if not machine.powered or not machine.barred or node in world.daemons:
@@ -40,14 +36,14 @@ def let_go(world: "World", node: NodeId) -> None:
     world.heap.after(SAYING_MS, leave)
 
 
-def serve(world: "World", node: NodeId, serving: Serving) -> None:
+def serve(world: Nodes, node: NodeId, serving: Serving) -> None:
     """Change the settings of the service on this node."""
     world.serving[node] = serving
     if node in world.daemons:
         world.configure(node, serving=serving)
 
 
-def probe_later(world: "World", node: NodeId) -> None:
+def probe_later(world: Nodes, node: NodeId) -> None:
     """Schedule the daemon's check of whether this node is able to become master."""
     daemon, machine = world.daemons.get(node), world.machines[node]
 

@@ -4,14 +4,12 @@ These components exist only if `VmOptions` are given. `wanted` records which VMs
 the checkers compare the cluster's state with that record.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import Config, EvictionPolicy, OnShutdown, ProofKind, VmConfig
+from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.needs import stored
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
@@ -49,55 +47,21 @@ from corolistener.sim.machine.agents import Agent, Manner
 from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.identity import put_right
-from corolistener.sim.machine.instances import known_as, uuid_of
+from corolistener.sim.machine.instances import Instance, known_as
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.machine.watchdog import Watchdog
-from corolistener.sim.world import settings, vm_changes
+from corolistener.sim.world import accounts, settings
+from corolistener.sim.world.nodes import Daemon, Nodes
+from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
 from corolistener.sim.world.users import Down, Rest, Users
 
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
-
 VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "fence", "watchdog")
-GIB = 1024 * 1024
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
-STORAGE = "shared"
+KNOWN_MS, LOOK_MS = 4000, 200
 LEFT_OFF_MS = 15_000
 """The minimum time before an operator switches a machine on again. A running fence agent can finish in this time."""
-
-
-@dataclass(frozen=True, slots=True)
-class VmOptions:
-    """The VM options that all nodes share.
-
-    - `watchdog_ms`: the watchdog timeout, or 0 if the nodes have no watchdogs.
-    - `agents`: True if every node can fence every other node.
-    - `boots_after_ms`: the delay until a reset or fenced machine is powered on again, or None if it stays off.
-    - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
-    - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
-    - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
-    """
-
-    watchdog_ms: int = 10_000
-    agents: bool = False
-    proofs: tuple[ProofKind, ...] = VmConfig().proofs
-    boots_after_ms: int | None = 20_000
-    memory_kib: int = 64 * GIB
-    memories: tuple[tuple[NodeId, int], ...] = ()
-    cpus: int = 16
-    vm_limit: int | None = None
-    parallel_starts: int = 4
-    on_shutdown: OnShutdown = OnShutdown.MIGRATE
-    disallowed: EvictionPolicy = EvictionPolicy.KILL
-    locks: bool = False
-    """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
-    weak: str = ""
-    weak_watchdogs: bool = False
-
-    def memory_of(self, node: NodeId) -> int:
-        return dict(self.memories).get(node, self.memory_kib)
 
 
 @dataclass(slots=True)
@@ -112,7 +76,7 @@ class Node:
 class VmWorld:
     """The VM-related components of a simulated cluster."""
 
-    def __init__(self, world: "World", options: VmOptions) -> None:
+    def __init__(self, world: Nodes, options: VmOptions) -> None:
         self.world, self.options = world, options
         self.executions = Executions()
         self.users = Users()
@@ -130,6 +94,8 @@ class VmWorld:
         """Nodes that have no hypervisor configured."""
         self.other_settings: dict[NodeId, Said] = {}
         """Nodes whose settings differ from those of the other nodes."""
+        self.halted: dict[tuple[NodeId, VmName], Daemon] = {}
+        """The daemon that last suspended each instance."""
         self.own_network = False  # True if migrations do not use the ring's network
 
     def _node(self, node: NodeId) -> Node:
@@ -179,10 +145,10 @@ class VmWorld:
     def configured(self, config: Config) -> Config:
         return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
 
-    def ports(self, daemon: "Daemon") -> dict[LaneKind, Effect]:
+    def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
         return {kind: Port(partial(self._begin, daemon), self.world.heap) for kind in VM_LANE_KINDS}
 
-    def daemon_started(self, daemon: "Daemon") -> None:
+    def daemon_started(self, daemon: Daemon) -> None:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         daemon.take(WatchdogArmed(node.watchdog.open()))
@@ -211,16 +177,18 @@ class VmWorld:
 
     # The simulated external systems that a daemon uses
 
-    def _begin(self, daemon: "Daemon", action: TicketedAction, finish: Finish) -> Cancel:
+    def _begin(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         world, machine = self.world, daemon.machine
         daemon.count()
         world.tell(machine.id, action)
         world.checker.before(machine, action)
         node = self.nodes[machine.id]
+        if isinstance(action, SuspendVm):
+            self.halted[machine.id, action.name] = daemon
 
         def answer(outcome: Outcome) -> None:
-            if isinstance(action, StartVm) and world.checker.vms is not None:
-                world.checker.vms.created(machine.id, action)
+            if isinstance(action, StartVm):
+                world.checker.created(machine.id, action)
             daemon.do(lambda: finish(outcome))
             world.changed()
 
@@ -263,7 +231,7 @@ class VmWorld:
             del self.users.paused[name]  # only a start on the same node resumes the instance that the user paused
         hypervisor.begin_by_hand(vm, rogue)
         self.users.began[name] = node, self.world.heap.now
-        vm_changes.started(self, name)
+        _started(self, name)
         self.world.changed()
 
     def newest(self) -> Ledger:
@@ -310,7 +278,7 @@ class VmWorld:
                 self.world.heap.after(NOTICED_MS + self.nodes[rest.node].hypervisor.lag_ms, partial(self._noticed, rest, sure))
         self.world.changed()
 
-    def _noticed(self, rest: "Rest", sure: bool) -> None:
+    def _noticed(self, rest: Rest, sure: bool) -> None:
         rest.sure = sure and self._watches(rest.node) and self.world.daemons.get(rest.node) is rest.daemon
 
     def _watches(self, node: NodeId) -> bool:
@@ -363,7 +331,7 @@ class VmWorld:
                 self.users.wanted[name] = False
             case StartRequest(name):
                 self.users.wanted[name] = True
-                vm_changes.started(self, name)
+                _started(self, name)
                 if (rest := self.users.paused.pop(name, None)) is not None:
                     self.users.asked_up[name] = rest, self.world.requests
             case FenceRequest(node):
@@ -428,70 +396,71 @@ class VmWorld:
                 self.confirm(at, node)
 
 
-# Options in stories and seeds
+def once_known(vm_world: VmWorld, name: VmName, shows: Callable[[Instance], bool], then: Callable[[], None]) -> None:
+    """Call `then` once the predicate `shows` has held for the VM's only instance for KNOWN_MS, without cluster faults.
 
-
-def read_options(words: Sequence[str]) -> VmOptions:
-    """Parse the options of the command `vms`. Raises ValueError.
-
-    `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
-    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]]`
+    The cluster cannot record a change if the VM's node fails right afterwards. So the checkers consider a change only after the
+    cluster has had time to record it. They never ask the daemons whether they did.
     """
-    named = dict(word.partition("=")[::2] for word in words)
-    known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
-    if unknown := sorted(named.keys() - known):
-        raise ValueError(f"no option named {unknown[0]!r}")
-    usual = VmOptions()
-    memory = [gib_kib(text) for text in named.get("memory", "64G").split(",")]
-    return VmOptions(
-        watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
-        agents="agents" in named,
-        proofs=tuple(map(ProofKind, named["proofs"].split(","))) if "proofs" in named else usual.proofs,
-        boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
-        memory_kib=memory[0],
-        memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
-        vm_limit=int(named["limit"]) if "limit" in named else None,
-        parallel_starts=int(named.get("parallel", usual.parallel_starts)),
-        on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
-        disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
-        locks="locks" in named,
-        weak="this node is a virtual machine" if "weak" in named else "",
-        weak_watchdogs=named.get("weak") == "known",
-    )
+    heap = vm_world.world.heap
+
+    def look(since: int) -> None:
+        found = [
+            (node, at.hypervisor.instances[name]) for node, at in vm_world.nodes.items() if name in at.hypervisor.instances
+        ]
+        if (
+            len(found) != 1
+            or not shows(found[0][1])
+            or not _visible(vm_world, *found[0])
+            or not _records(vm_world, found[0][0])
+        ):
+            since = max(since, heap.now)
+        if any(_cannot_store(vm_world, node) for node, _ in found):
+            since = heap.now + vm_world.world.options.timing.retry_most_ms  # a failed write is retried only after this time
+        if heap.now - since >= KNOWN_MS:
+            then()
+        else:
+            heap.after(LOOK_MS, lambda: look(since))
+
+    look(heap.now)
 
 
-def read_vm(name: VmName, words: Sequence[str]) -> Vm:
-    """Parse the options of a VM. Raises ValueError.
+def _started(vm_world: VmWorld, name: VmName) -> None:
+    """Handle a VM start: once the cluster has had time to notice it, forget the VM's earlier shutdowns and duplicates."""
 
-    `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
-    [needs=bridge:vmbr1,...]`
-    """
-    options = dict(word.split("=", 1) for word in words)
+    def runs(instance: Instance) -> bool:
+        row = vm_world.newest().row_of(instance.vm)
+        queued = any(daemon.queue for daemon in vm_world.world.daemons.values())  # a paused daemon may have a queued stop
+        return row is not None and row.on and not row.frozen and not queued
 
-    def names(key: str) -> frozenset[str]:
-        return frozenset(options[key].split(",")) if key in options else frozenset()
-
-    return Vm(
-        name,
-        gib_kib(options.get("memory", "4G")),
-        int(options.get("cpus", 1)),
-        priority=int(options.get("priority", 0)),
-        start_order=int(options.get("order", 0)),
-        storages=frozenset({STORAGE}),
-        together=names("together"),
-        apart=names("apart"),
-        nodes=frozenset(NodeId(int(each.removeprefix("n"))) for each in names("nodes")) or None,
-        uuid=uuid_of(options.get("uuid", name)),
-        later=stored(each.replace(":", " ") for each in names("needs")) if "needs" in options else (),
-    )
+    if name in vm_world.users.shut_down | vm_world.users.doubled:
+        once_known(vm_world, name, runs, lambda: vm_world.users.runs_again(name))
 
 
-def span_ms(text: str) -> int | None:
-    """Parse a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
-    if text in ("off", "never"):
-        return None
-    return int(text.removesuffix("ms").removesuffix("s")) * (1 if text.endswith("ms") else 1000)
+def _visible(vm_world: VmWorld, node: NodeId, instance: Instance) -> bool:
+    """Return whether the instance is managed, runs on its assigned node, and is observed by a daemon."""
+    hypervisor, ledger = vm_world.nodes[node].hypervisor, vm_world.newest()
+    row = ledger.row_of(instance.vm)
+    if row is None or row.node != node or ledger.panic is not None:
+        return False
+    return instance.running and hypervisor.listener is not None and not hypervisor.observed(instance).unmanaged
 
 
-def gib_kib(text: str) -> int:
-    return int(text.removesuffix("G")) * GIB
+def _cannot_store(vm_world: VmWorld, node: NodeId) -> bool:
+    machine = vm_world.world.machines[node]
+    return machine.memory.full or machine.read_only
+
+
+def _records(vm_world: VmWorld, node: NodeId) -> bool:
+    """Return whether the node's view has a master, and all members of the view can commit ledger changes."""
+    world, master = vm_world.world, False
+    members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
+    for member in members:
+        daemon = world.daemons.get(member)
+        if daemon is None or not daemon.responsive or _cannot_store(vm_world, member) or not world.totem.hears(node, member):
+            return False
+        s = daemon.pump.core.state
+        if not s.lease.valid(world.clock(member)) or not s.replica.open:
+            return False
+        master = master or s.role.acting
+    return master and accounts.durable(world, members, node)

@@ -6,33 +6,27 @@ must correct the result within `BY_HAND_MS`.
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version, same_term
-from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, StartVm, StopVm, SuspendVm, TicketedAction, Until
+from corolistener.core.protocol.actions import FeedWatchdog, ResumeVm, StartVm, StopVm, TicketedAction, Until
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.allowances import Allowance
 from corolistener.sim.checkers.health import controls_vms
-from corolistener.sim.checkers.vms import identity
-from corolistener.sim.checkers.vms.cold_start import StartChecker
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.checkers.vms import changes, identity
 from corolistener.sim.checkers.vms.ends import started_again
 from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
-from corolistener.sim.checkers.vms.pauses import Pauses
-from corolistener.sim.checkers.vms.promises import Promises
 from corolistener.sim.machine.executions import Interval
 from corolistener.sim.machine.instances import image_of
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.vm_jobs import kind_of, name_of
-from corolistener.sim.world import accounts, vm_changes
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
 
 BY_HAND_MS = 5000
 NEWS_MS = 1000
@@ -42,11 +36,11 @@ FEW, SELDOM = 12, 16
 """In clusters with more than FEW nodes, the checker fully compares the ledgers only every SELDOM versions, to save time."""
 
 
-class VmChecker:
-    """Checks a simulated cluster with VMs. `wrong` holds the first violation, which `Checker.look` raises."""
+class VmChecker(VmRule):
+    """Checks a simulated cluster with VMs. `wrong` holds the first violation, which the next `look` returns."""
 
-    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
-        self.world, self.vm_world = world, vm_world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.wrong: str | None = None
         self.lease_until: dict[NodeId, int] = {}
         self.unleased: dict[NodeId, int] = {}
@@ -63,27 +57,15 @@ class VmChecker:
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
         self.looked_at = -1
-        self.promises = Promises(world)
-        self.placed: set[VmName] = set()
-        """The stable identifiers (see `image_of`) of all VMs that have ever been in a ledger."""
-        self.halted: dict[tuple[NodeId, VmName], Daemon | None] = {}
-        """The daemon that last suspended each instance."""
-        self.spoken: set[tuple[NodeId, VmName]] = set()
-        """All instances that a daemon has ever reported, as (node, stable identifier of the VM)."""
-        self.leased: dict[NodeId, Daemon] = {}
-        """For each node, the most recent daemon process that has held a lease."""
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
-        self.starts = StartChecker(world)
-        self.pauses = Pauses(world, vm_world)
 
     def found(self, why: str | None) -> None:
         if self.wrong is None:
             self.wrong = why
 
-    def look(self) -> None:
+    def look(self, able: dict[NodeId, State]) -> str | None:
         """Check all rules that can be violated at any time."""
-        self.starts.look()
         self._runs_once()
         self._only_under_a_lease()
         for node, daemon in self.world.daemons.items():
@@ -92,6 +74,7 @@ class VmChecker:
             self.looked_at = self.world.heap.now
             for node, daemon in self.world.daemons.items():
                 self._stays_committed(node, daemon.pump.core.state)
+        return self.wrong
 
     # -- where VMs are running
 
@@ -105,8 +88,8 @@ class VmChecker:
             for each in where:
                 if each in lawful:
                     continue
-                if self.world.checker.health.works(each.node) and self.vm_world.newest().panic is None:
-                    self.world.checker.allowances.use(Allowance.SECOND_INSTANCE, each.node, name)
+                if self.records.health.works(each.node) and self.vm_world.newest().panic is None:
+                    self.records.allowances.use(Allowance.SECOND_INSTANCE, each.node, name)
                 sure = max(self._known_since(name, each), self.sure.get(each.node, self.world.heap.now))
                 if each.rogue and self.world.heap.now > sure + BY_HAND_MS:
                     how = "started by hand" if each.by_hand else "left by a migration or a false proof"
@@ -148,7 +131,7 @@ class VmChecker:
             return now
         if any(fault.startswith(("vm-suspend", "vm-stop")) for fault in self.world.machines[node].hung):
             return now
-        able = max(each.since, self.world.checker.back.get(node, 0), hypervisor.able_at)
+        able = max(each.since, self.records.back.get(node, 0), hypervisor.able_at)
         s = daemon.pump.core.state
         if s.mode in (Mode.ADOPTING, Mode.RUNNING) and not s.lease.ever_held and s.adopt_until is not None:
             able = max(able, self._time(node, s.adopt_until))
@@ -165,7 +148,7 @@ class VmChecker:
         for node, daemon in self.world.daemons.items():
             ends = daemon.pump.core.state.lease.ends
             if ends is not None:
-                self.leased[node] = daemon
+                self.records.leased[node] = daemon
                 until = self.lease_until[node] = max(self.lease_until.get(node, 0), self._time(node, ends))
                 if until > now:
                     self.unleased.pop(node, None)
@@ -191,7 +174,7 @@ class VmChecker:
             self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
         daemon = self.world.daemons.get(node)
         if daemon is not None and daemon.responsive and controls_vms(self.world, node):
-            self.world.checker.allowances.use(Allowance.NO_LEASE, node, each.vm)
+            self.records.allowances.use(Allowance.NO_LEASE, node, each.vm)
         able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
         if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
@@ -208,46 +191,40 @@ class VmChecker:
         if instance is None or instance.generation:
             return False
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
-        named = mine.row_of(instance.vm) is not None if each.by_hand else each.vm in self.placed
+        named = mine.row_of(instance.vm) is not None if each.by_hand else each.vm in self.records.placed
         blind = each.node in self.vm_world.blind  # a daemon without a configured hypervisor reports no VMs
-        untold = blind or (each.node, each.vm) not in self.spoken
-        return not named and (daemon is None or untold or self.leased.get(each.node) is not daemon)
+        untold = blind or (each.node, each.vm) not in self.records.spoken
+        return not named and (daemon is None or untold or self.records.leased.get(each.node) is not daemon)
 
     # -- actions
 
     def before(self, machine: Machine, action: TicketedAction) -> None:
         """Check an action before an external system receives it."""
         self.found(identity.touches(self.vm_world, machine.id, action))
-        self.found(identity.destroys_a_users(self.vm_world, machine.id, action))
+        self.found(identity.destroys_a_users(self.vm_world, self.records.health, machine.id, action))
         match action:
             case StartVm() | ResumeVm():
-                self.found(self.promises.broken(machine.id, action))
                 self.found(started_again(self.world, self.vm_world, machine.id, action))
-                self.found(vm_changes.stale(self.vm_world, machine.id, action))
-                self.found(vm_changes.old_memory(self.vm_world, machine.id, action))
-                self.found(self.pauses.broken(machine.id, action))
+                self.found(changes.stale(self.vm_world, machine.id, action))
+                self.found(changes.old_memory(self.vm_world, machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placement_committed(machine.id, name_of(action), type(action).__name__)
-            case SuspendVm(name=name):
-                self.halted[machine.id, name] = self.world.daemons.get(machine.id)
             case StopVm(name=name) if self._never_managed(machine.id, name):
                 self.found(f"node {machine.id} destroys {name}, which no ledger has ever named")
-            case Fence(node=node):
-                self.found(self.starts.fenced(machine.id, node))
             case FeedWatchdog(until=Until(not_after=not_after)):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
-            case FeedWatchdog(until=None) if machine.id not in self.world.checker.away:  # skip a daemon that just resumed
+            case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed
                 for each in self.vm_world.executions.on(machine.id):
                     if self.unheard_of(each) or identity.strange(self.vm_world, machine.id, each.vm):
                         continue
                     told = max(
                         each.since,
-                        self.world.checker.back.get(machine.id, 0),
+                        self.records.back.get(machine.id, 0),
                         self.vm_world.nodes[machine.id].hypervisor.able_at,
                     )
-                    if machine.id not in self.world.checker.away and self.world.heap.now > told + NEWS_MS:
+                    if machine.id not in self.records.away and self.world.heap.now > told + NEWS_MS:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
 
     def _never_managed(self, node: NodeId, name: VmName) -> bool:
@@ -255,7 +232,7 @@ class VmChecker:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         return (
             instance is not None
-            and image_of(instance.vm) not in self.placed
+            and image_of(instance.vm) not in self.records.placed
             and self.vm_world.newest().row_of(instance.vm) is None
         )
 
@@ -302,10 +279,9 @@ class VmChecker:
         """Check a message that a daemon sends to the group."""
         match message:
             case Inventory():
-                self.promises.said(node, message)
-                self.spoken |= {(node, image_of(each.vm)) for each in message.instances}
+                self.records.spoken |= {(node, image_of(each.vm)) for each in message.instances}
             case Hello():
-                self.spoken |= {(node, image_of(each.vm)) for each in message.inventory.instances}
+                self.records.spoken |= {(node, image_of(each.vm)) for each in message.inventory.instances}
             case Farewell():
                 self.found(locked_at_farewell(self.world, node) or vote_needed(self.world, node))
             case Term():
@@ -395,13 +371,13 @@ class VmChecker:
         if message.whole and self.history.get(base, message.rows) != message.rows:
             self.found(f"term {opened} says that version {base} has different content than it really has")
 
-    def _equal_versions(self, node: NodeId, daemon: "Daemon") -> None:
+    def _equal_versions(self, node: NodeId, daemon: Daemon) -> None:
         """Check that ledgers with the same version have the same content on all nodes."""
         kept = daemon.pump.core.state.replica
         if self.versions.get(node) == (daemon, kept.version):
             return
         self.versions[node] = daemon, kept.version
-        self.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
+        self.records.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
         message, why = self.suspect.get(kept.version, (None, ""))
         if message is not None and all(kept.ledger.placements.get(row.vm.name) == row for row in message.rows.placed):
             self.found(why)

@@ -4,47 +4,50 @@ The checker keeps its own record of the nodes seen since the cold start, and res
 counts as seen once its daemon has run or has appeared in another daemon's group.
 """
 
-from typing import TYPE_CHECKING
-
+from corolistener.core.protocol.actions import Fence, TicketedAction
+from corolistener.core.state import State
 from corolistener.ids import NodeId
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import World
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.machine.machines import Machine
 
 SLACK_MS = 100
 """Tolerance for the drift of clocks, in ms."""
 
 
-class StartChecker:
+class StartChecker(VmRule):
     """Checks fencing after a cold start.
 
     - `seen`: the nodes whose daemon has been seen since the cold start.
     - `begun`: the time in ms at which the first node got a lease after the cold start.
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.seen: set[NodeId] = set()
         self.begun: int | None = None
 
-    def look(self) -> None:
+    def look(self, able: dict[NodeId, State]) -> str | None:
         """Record newly seen nodes and the time of the first lease. The call is cheap once all nodes have been seen."""
         machines, daemons = self.world.machines, self.world.daemons
         if not any(machine.powered for machine in machines.values()):
             self.seen, self.begun = set(), None
-            return
+            return None
         if len(self.seen) == len(machines) and self.begun is not None:
-            return
+            return None
         for node, daemon in daemons.items():
             s = daemon.pump.core.state
             self.seen |= {node, *s.group.peers, *s.group.here}
             if self.begun is None and s.lease.ends is not None:
                 self.begun = self.world.heap.now
+        return None
 
-    def fenced(self, by: NodeId, node: NodeId) -> str | None:
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        return self._fenced(machine.id, action.node) if isinstance(action, Fence) else None
+
+    def _fenced(self, by: NodeId, node: NodeId) -> str | None:
         """Return a violation if it is too early for the node `by` to fence `node`; otherwise None."""
         machine, grace_ms = self.world.machines[node], self.world.options.timing.start_grace_ms
-        if self.world.vm_world is not None and node in self.world.vm_world.to_fence:
+        if node in self.vm_world.to_fence:
             return None  # no grace period applies to a fence that an operator requested
         if not machine.powered or not machine.booting or node in self.seen:
             return None

@@ -1,18 +1,14 @@
 """Checks that the daemon determines correctly why a VM has stopped, whatever the order of the events (safety.md, rule 14)."""
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId
 from corolistener.sim.machine.executions import NEWS_MS
 from corolistener.sim.machine.vm_jobs import CAUSE_MS, name_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import World
 
 
-def started_again(world: "World", vm_world: "VmWorld", node: NodeId, action: StartVm | ResumeVm) -> str | None:
+def started_again(world: World, vm_world: VmWorld, node: NodeId, action: StartVm | ResumeVm) -> str | None:
     """Return a violation if the daemon restarts a VM that its user has shut down and has not asked to start again.
 
     The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost

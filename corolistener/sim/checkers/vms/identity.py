@@ -4,15 +4,13 @@ The checks use the real state of the hypervisors, and the newest ledger that any
 """
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.rows import Ledger, Placed, Rows
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.health import Health
 from corolistener.sim.machine.instances import Instance, image_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.vms import VmWorld
 
 STARTING_MS = 1000
 
@@ -23,13 +21,13 @@ def image(ledger: Ledger, name: VmName) -> VmName:
     return image_of(row.vm) if row is not None else name
 
 
-def instance_of(vm_world: "VmWorld", node: NodeId, image: VmName) -> Instance | None:
+def instance_of(vm_world: VmWorld, node: NodeId, image: VmName) -> Instance | None:
     """Return a node's instance of a VM."""
     instances = vm_world.nodes[node].hypervisor.instances.values()
     return next((instance for instance in instances if image_of(instance.vm) == image), None)
 
 
-def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
+def strange(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     """Return whether this instance is legitimately missing from the ledger.
 
     That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
@@ -44,7 +42,7 @@ def strange(vm_world: "VmWorld", node: NodeId, image: VmName) -> bool:
     return instance.let_go or hidden or any(instance.vm.name in each.placements for each in (ledger, own))
 
 
-def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
+def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
     """Return a violation if the action affects a VM that has the same name as a VM in the ledger, but another UUID.
 
     A node is exempt if it has no lease and its stale ledger on disk does not list the name. Such a node cannot tell whether the
@@ -65,10 +63,10 @@ def touches(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | 
     )
 
 
-def destroys_a_users(vm_world: "VmWorld", node: NodeId, action: TicketedAction) -> str | None:
+def destroys_a_users(vm_world: VmWorld, health: Health, node: NodeId, action: TicketedAction) -> str | None:
     """Return a violation if a working node destroys a second instance that a user has just started, instead of
     suspending it."""
-    world, health = vm_world.world, vm_world.world.checker.health
+    world = vm_world.world
     if not isinstance(action, StopVm) or not health.works(node) or health.steady_ms() < STARTING_MS:
         return None
     instance, row = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest().placements.get(action.name)
@@ -80,7 +78,7 @@ def destroys_a_users(vm_world: "VmWorld", node: NodeId, action: TicketedAction) 
     return None
 
 
-def adopts(vm_world: "VmWorld", row: Placed, members: Collection[NodeId]) -> str | None:
+def adopts(vm_world: VmWorld, row: Placed, members: Collection[NodeId]) -> str | None:
     """Return a violation if a VM is adopted too early.
 
     Its node must not have stored another VM under that name, because the node would take the new VM for foreign. If several
@@ -96,13 +94,13 @@ def adopts(vm_world: "VmWorld", row: Placed, members: Collection[NodeId]) -> str
     return None
 
 
-def _asked(vm_world: "VmWorld", name: VmName) -> bool:
+def _asked(vm_world: VmWorld, name: VmName) -> bool:
     """Return whether a request to forget this VM is still waiting for its final answer."""
     answered = {what.request for _, _, what in vm_world.world.told if isinstance(what, Answer) and what.done}
     return any(vm == name and request not in answered for request, vm in vm_world.users.to_forget.items())
 
 
-def forgets(vm_world: "VmWorld", ledger: Ledger, rows: Rows) -> str | None:
+def forgets(vm_world: VmWorld, ledger: Ledger, rows: Rows) -> str | None:
     """Return a violation if a VM's ledger row is removed without a valid reason.
 
     The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or was removed with

@@ -1,21 +1,17 @@
 """Checks that a node that leaves the cluster releases its locks on VM disk images, and keeps its vote for as
 long as other nodes need it to shut their guests down (safety.md, rules 8 and 20)."""
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.model.rows import Placed
 from corolistener.ids import NodeId
 from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import World
 
 STAYS_MS, TOLD_MS = 60_000, 1000
 """The least time for which a leaving node waits for the guests of other nodes, and the time in which it learns of them."""
 
 
-def vote_needed(world: "World", node: NodeId) -> str | None:
+def vote_needed(world: World, node: NodeId) -> str | None:
     """Return a violation if this node's farewell takes the quorum from a leaving node whose guests are still shutting down."""
     vm_world, corosync, daemon = world.vm_world, world.totem.nodes.get(node), world.daemons[node]
     if vm_world is None or corosync is None or len(daemon.asked) != 1 or world.heap.now > daemon.asked[0] + STAYS_MS:
@@ -32,11 +28,11 @@ def vote_needed(world: "World", node: NodeId) -> str | None:
     return None
 
 
-def _shuts_down(vm_world: "VmWorld", node: NodeId) -> bool:
+def _shuts_down(vm_world: VmWorld, node: NodeId) -> bool:
     return any(each.running and each.ending for each in vm_world.nodes[node].hypervisor.instances.values())
 
 
-def locked_at_farewell(world: "World", node: NodeId) -> str | None:
+def locked_at_farewell(world: World, node: NodeId) -> str | None:
     """Return a violation if this node leaves gracefully but still locks the disk image of a VM that other nodes may start."""
     vm_world, corosync = world.vm_world, world.totem.nodes.get(node)
     if vm_world is None or corosync is None or len(corosync.group) < 2:
@@ -55,7 +51,7 @@ def locked_at_farewell(world: "World", node: NodeId) -> str | None:
     return None
 
 
-def _blocks_start(vm_world: "VmWorld", node: NodeId, row: Placed) -> bool:
+def _blocks_start(vm_world: VmWorld, node: NodeId, row: Placed) -> bool:
     """Return whether the node must destroy its instance of this VM before another node can start the VM."""
     instance = vm_world.nodes[node].hypervisor.instances.get(row.vm.name)
     exempt = instance is None or instance.arriving or row.frozen or not row.on or row.vm.name in vm_world.users.doubled

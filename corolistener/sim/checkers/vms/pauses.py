@@ -5,17 +5,14 @@ checker keeps its own record of hypervisor requests and user actions, and never 
 """
 
 from collections import defaultdict
-from typing import TYPE_CHECKING
 
 from corolistener.core.model.reports import Pause
-from corolistener.core.protocol.actions import ResumeVm, StartVm
+from corolistener.core.protocol.actions import ResumeVm, TicketedAction
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.executions import NEWS_MS
+from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.vm_jobs import name_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
 
 WINDOW_MS, RESUMES_MOST = 20_000, 9
 """A VM may be resumed at most RESUMES_MOST times within WINDOW_MS. An exponential back-off from 250 ms results in 7 resumes.
@@ -23,24 +20,23 @@ The limit allows 2 more, because a node also resumes its VMs after it has lost a
 BUSY_MS = NEWS_MS[2] + 200
 
 
-class Pauses:
+class Pauses(VmRule):
     """Checks the daemon's requests to resume paused VMs."""
 
-    def __init__(self, world: "World", vm_world: "VmWorld") -> None:
-        self.world, self.vm_world = world, vm_world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.resumes: dict[tuple[NodeId, VmName, object], list[int]] = defaultdict(list)
         self.instance: dict[tuple[NodeId, VmName], object] = {}
 
-    def broken(self, node: NodeId, action: StartVm | ResumeVm) -> str | None:
-        """Return why this action is forbidden, or None."""
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, ResumeVm):
             return None
-        name, now = name_of(action), self.world.heap.now
+        node, name, now = machine.id, name_of(action), self.world.heap.now
         hypervisor, daemon = self.vm_world.nodes[node].hypervisor, self.world.daemons[node]
         instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
         if instance is None:
             return None
-        told = max(instance.since, hypervisor.life_at, self.world.checker.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
+        told = max(instance.since, hypervisor.life_at, self.records.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms
         if not instance.running and instance.pause is Pause.BUSY and now > told:
             return f"{what}, although a hypervisor job has kept the VM paused for {now - instance.since} ms"
         rest = self.vm_world.users.paused.get(name)

@@ -4,33 +4,34 @@ A daemon must not run a VM after reporting that it has stopped trying to start t
 before the migration is complete.
 """
 
-from typing import TYPE_CHECKING
-
 from corolistener.core.model.reports import Inventory
-from corolistener.core.protocol.actions import ResumeVm, StartVm
+from corolistener.core.protocol.actions import ResumeVm, StartVm, TicketedAction
+from corolistener.core.protocol.messages import Message
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.vm_jobs import name_of
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.world import Daemon, World
+from corolistener.sim.world.nodes import Daemon
 
 
-class Promises:
+class Promises(VmRule):
     """Checks VM starts against the last inventory (list of instances) that each daemon sent. After a daemon restart, the
     inventory of the previous process no longer applies."""
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
         self.told: dict[NodeId, tuple[Daemon, Inventory]] = {}
 
-    def said(self, node: NodeId, message: Inventory) -> None:
-        self.told[node] = self.world.daemons[node], message
+    def said(self, node: NodeId, message: Message) -> None:
+        if isinstance(message, Inventory):
+            self.told[node] = self.world.daemons[node], message
 
-    def broken(self, node: NodeId, action: StartVm | ResumeVm) -> str | None:
-        """Return why this action is forbidden on this node, or None."""
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        if not isinstance(action, StartVm | ResumeVm):
+            return None
+        node = machine.id
         name, what = name_of(action), f"{type(action).__name__}({name_of(action)}) on node {node}"
-        daemon, vm_world = self.world.daemons[node], self.world.vm_world
-        instance = vm_world.nodes[node].hypervisor.instances.get(name) if vm_world is not None else None
+        daemon, instance = self.world.daemons[node], self.vm_world.nodes[node].hypervisor.instances.get(name)
         if isinstance(action, ResumeVm) and instance is not None and instance.arriving:
             return f"{what}, although the VM's incoming migration is incomplete"
         speaker, message = self.told.get(node, (None, Inventory()))

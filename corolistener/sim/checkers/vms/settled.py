@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.reports import Pause
@@ -11,18 +10,16 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.checkers.vms import identity
+from corolistener.sim.checkers.vms import capacity, identity
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.world import accounts
-
-if TYPE_CHECKING:
-    from corolistener.sim.world.vms import VmWorld
-    from corolistener.sim.world.world import World
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import World
 
 REMINDED_MS = 61_000
 
 
-def unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State]) -> str | None:
+def unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State]) -> str | None:
     """Return why the VMs have not settled yet, or None if they have. `states` holds the members of one quorate view."""
     first = next(iter(states.values()))
     ledger = first.replica.ledger
@@ -38,7 +35,7 @@ def unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State]) 
     return _neglected(world, vm_world, states, ledger)
 
 
-def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State, reference: State) -> str | None:
+def _node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State, reference: State) -> str | None:
     """Return why a node's ledger, instances or watchdog have not settled. All ledgers must equal that of `reference`."""
     first = reference.replica
     if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
@@ -51,7 +48,7 @@ def _node_unsettled(world: "World", vm_world: "VmWorld", node: NodeId, s: State,
     return _unannounced(world, vm_world, node, s)
 
 
-def _unannounced(world: "World", vm_world: "VmWorld", node: NodeId, s: State) -> str | None:
+def _unannounced(world: World, vm_world: VmWorld, node: NodeId, s: State) -> str | None:
     """Return why the other nodes cannot rely on this node's lease or watchdog, or None."""
     known, lease_ms = s.replica.ledger.known.get(node), world.daemons[node].config.timing.lease_ms
     if known is not None and known.lease_ms != lease_ms:
@@ -62,7 +59,7 @@ def _unannounced(world: "World", vm_world: "VmWorld", node: NodeId, s: State) ->
     return None
 
 
-def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger) -> str | None:
+def _neglected(world: World, vm_world: VmWorld, states: dict[NodeId, State], ledger: Ledger) -> str | None:
     """Return a description of a VM that is wrongly missing from the ledger, or None."""
     managed = {image_of(row.vm) for row in ledger.placements.values()}
     for image in sorted(vm_world.executions.now.keys() - managed):
@@ -78,12 +75,12 @@ def _neglected(world: "World", vm_world: "VmWorld", states: dict[NodeId, State],
     return None
 
 
-def _forgotten(world: "World", vm_world: "VmWorld", name: VmName) -> bool:
+def _forgotten(world: World, vm_world: VmWorld, name: VmName) -> bool:
     """Return whether `vm forget` has succeeded for this VM. An instance that a lost node brings back then stays suspended."""
     return any(each == name and _granted(world, request) for request, each in vm_world.users.to_forget.items())
 
 
-def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bool:
+def _uncontested(world: World, states: dict[NodeId, State], row: Placed) -> bool:
     """Return whether all nodes are in the view, at most one instance of this VM exists, and no other VM has its name."""
     vm_world = world.vm_world
     assert vm_world is not None
@@ -93,37 +90,32 @@ def _uncontested(world: "World", states: dict[NodeId, State], row: Placed) -> bo
     return len(own) <= 1 and not others and states.keys() == world.machines.keys()
 
 
-def _interrupted(world: "World", vm_world: "VmWorld", node: NodeId, name: VmName) -> bool:
+def _interrupted(world: World, vm_world: VmWorld, node: NodeId, name: VmName) -> bool:
     """Return whether the only instance of a VM was started by its user on this node and then suspended by the daemon.
 
     Returns False if the daemon exited before it could label the instance with the reason for the suspend. In that case the next
     daemon reports that the reason is unknown.
     """
-    instance, began, checker = (
-        vm_world.nodes[node].hypervisor.instances.get(name),
-        vm_world.users.began.get(name),
-        world.checker.vms,
-    )
-    if instance is None or checker is None or name in vm_world.users.paused or _rests(world, name, node):
+    instance, began = vm_world.nodes[node].hypervisor.instances.get(name), vm_world.users.began.get(name)
+    if instance is None or name in vm_world.users.paused or _rests(world, name, node):
         return False
     if instance.running or instance.pause is not Pause.CALL:
         return False
     if any(other != node and identity.instance_of(vm_world, other, image_of(instance.vm)) for other in vm_world.nodes):
         return False
-    known = instance.noted or checker.halted.get((node, name)) is world.daemons.get(node)
+    known = instance.noted or vm_world.halted.get((node, name)) is world.daemons.get(node)
     return known and began is not None and began[0] == node
 
 
-def _paused_namesake(world: "World", node: NodeId, row: Placed) -> bool:
+def _paused_namesake(world: World, node: NodeId, row: Placed) -> bool:
     """Return whether the node has a paused VM with the same name but another UUID, and no daemon has paused that VM. The
     cluster must not touch such a VM (safety.md, rule 9)."""
     assert world.vm_world is not None
-    assert world.checker.vms is not None
     instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
-    return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.checker.vms.halted)
+    return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted)
 
 
-def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
+def _vm_unsettled(world: World, states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
     vm_world = world.vm_world
     assert vm_world is not None
     if row.frozen:
@@ -137,36 +129,34 @@ def _vm_unsettled(world: "World", states: dict[NodeId, State], ledger: Ledger, n
     return _placed_unsettled(world, vm_world, states, row)
 
 
-def _instances(vm_world: "VmWorld", name: VmName) -> dict[NodeId, Instance]:
+def _instances(vm_world: VmWorld, name: VmName) -> dict[NodeId, Instance]:
     """Return the instances with this name, by node."""
     return {node: at.hypervisor.instances[name] for node, at in vm_world.nodes.items() if name in at.hypervisor.instances}
 
 
-def _running(vm_world: "VmWorld", row: Placed) -> list[NodeId]:
+def _running(vm_world: VmWorld, row: Placed) -> list[NodeId]:
     """Return the nodes on which the VM runs."""
     return sorted(vm_world.executions.now.get(image_of(row.vm), {}))
 
 
-def _frozen_unsettled(
-    world: "World", vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed
-) -> str | None:
+def _frozen_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
     """Check a frozen VM (excluded from cluster decisions): it must run at most once, and the reason must still apply."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
     if not row.on and states.keys() == world.machines.keys() and _deleted(vm_world, row):
         return f"{name} is frozen, although its user has deleted it"
-    allowed = all(row.on and accounts.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
+    allowed = all(row.on and capacity.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
     return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
 
 
-def _deleted(vm_world: "VmWorld", row: Placed) -> bool:
+def _deleted(vm_world: VmWorld, row: Placed) -> bool:
     """Return whether no node has an instance or a definition of this VM."""
     defined = any(row.vm.uuid in at.hypervisor.defined.values() for at in vm_world.nodes.values())
     return not defined and not any(identity.instance_of(vm_world, node, image_of(row.vm)) for node in vm_world.nodes)
 
 
-def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
+def _off_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM that the ledger lists as shut down is not running, and has not been started by its user since."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     if vm_world.users.wanted.get(name) and row.node in states and _interrupted(world, vm_world, row.node, name):
@@ -180,15 +170,15 @@ def _off_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, Sta
     return f"{name} is shut down and runs on {running}" if running else None
 
 
-def _lost_unsettled(vm_world: "VmWorld", states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
+def _lost_unsettled(vm_world: VmWorld, states: dict[NodeId, State], ledger: Ledger, row: Placed) -> str | None:
     """Check that a VM stays placed on a lost node only if no member is able to run the VM."""
     proven = all(accounts.proof(ledger, node) for node in row.holders if node not in states)  # `undone` finds missing proofs
-    if vm_world.users.wanted.get(row.vm.name) and proven and (taker := accounts.taker(vm_world, states, ledger, row)):
+    if vm_world.users.wanted.get(row.vm.name) and proven and (taker := capacity.taker(vm_world, states, ledger, row)):
         return f"{row.vm.name} is placed on node {row.node}, which is not here, and fits on node {taker}"
     return None
 
 
-def _placed_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, State], row: Placed) -> str | None:
+def _placed_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM runs on its assigned member with the correct generation label, and has no other instance."""
     name, instances, running = row.vm.name, _instances(vm_world, row.vm.name), _running(vm_world, row)
     stale = sorted(node for node in instances if node != row.node and node in states and not _paused_namesake(world, node, row))
@@ -202,7 +192,7 @@ def _placed_unsettled(world: "World", vm_world: "VmWorld", states: dict[NodeId, 
     return f"{name} has label {label}, and is generation {row.generation}" if label != row.generation else None
 
 
-def _rests(world: "World", name: VmName, node: NodeId) -> bool:
+def _rests(world: World, name: VmName, node: NodeId) -> bool:
     """Return whether the user suspended this VM and no start request has succeeded since. Only such a VM may stay suspended."""
     vm_world = world.vm_world
     assert vm_world is not None
@@ -213,13 +203,13 @@ def _rests(world: "World", name: VmName, node: NodeId) -> bool:
     return rest is not None and instance is not None and rest.instance is instance and instance.pause is Pause.CALL
 
 
-def _granted(world: "World", request: int) -> bool:
+def _granted(world: World, request: int) -> bool:
     """Return whether an operator request was carried out."""
     answers = (what for _, _, what in world.told if isinstance(what, Answer))
     return any(each.request == request and each.done and each.code == "ok" for each in answers)
 
 
-def unmentioned(world: "World", vm_world: "VmWorld") -> str | None:
+def unmentioned(world: World, vm_world: VmWorld) -> str | None:
     """Return a VM that should run, runs nowhere, and was not named in the log during the last minute (safety.md, rule 12)."""
     rows = (row for row in vm_world.newest().placements.values() if row.on and not _running(vm_world, row))
     down = [row.vm.name for row in rows if row.frozen or not _rests(world, row.vm.name, row.node)]
@@ -233,7 +223,7 @@ def unmentioned(world: "World", vm_world: "VmWorld") -> str | None:
     return f"{silent[0]} should run and does not, and the log does not say so" if len(silent) > cut_off else None
 
 
-def undone(vm_world: "VmWorld", states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
+def undone(vm_world: VmWorld, states: dict[NodeId, State], absent: Sequence[NodeId]) -> str | None:
     """Return which recovery step is missing for the `absent` nodes, which are permanently off; None if recovery is complete.
 
     The cluster must prove that each such node runs nothing. It must also restart each of the node's VMs that fits on another
@@ -245,5 +235,5 @@ def undone(vm_world: "VmWorld", states: dict[NodeId, State], absent: Sequence[No
         return f"there is no proof about node {unproven[0]}, which operators have confirmed to be off"
     lost = [row for row in ledger.placements.values() if row.node in absent and row.on and not row.frozen]
     members = states.keys() - set(absent)
-    forgotten = [row.vm.name for row in lost if accounts.taker(vm_world, members, ledger, row)]
+    forgotten = [row.vm.name for row in lost if capacity.taker(vm_world, members, ledger, row)]
     return f"{forgotten[0]} is not started elsewhere, and fits" if forgotten else None

@@ -1,0 +1,69 @@
+"""Checks that a view has one master and one cloud IP, and that the cores know what their machines hold."""
+
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.allowances import Allowance
+from corolistener.sim.checkers.health import serves
+from corolistener.sim.checkers.rule import Rule
+
+COMING_BACK_MS = 7000
+"""The time that a paused or restarted daemon needs to notice its own outage and give up the master role. This is restart_ms
+plus the time to stop the service."""
+
+
+class MasterChecker(Rule):
+    """Checks the master's role and its duties."""
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        return self._one_acting(able) or self._facts_as_believed(able) or self._one_address(able)
+
+    def _one_acting(self, able: dict[NodeId, State]) -> str | None:
+        """Check that at most one member of a view acts as master. When two partitions merge, each may keep its master until the
+        new view is formed."""
+        acting: dict[object, NodeId] = {}
+        for node, s in able.items():
+            if s.role.acting and s.group.settled:
+                if s.group.ring in acting:
+                    return f"nodes {acting[s.group.ring]} and {node} both act as master in ring {s.group.ring}"
+                acting[s.group.ring] = node
+        return None
+
+    def _facts_as_believed(self, able: dict[NodeId, State]) -> str | None:
+        """Check that the core's record of the cloud IP and the service matches their real state on the machine.
+
+        They may differ while an action on the cloud IP or the service is in flight or waits for its retry. After a restart,
+        they may differ until the daemon has read the real state, because actions of the old process may have completed since.
+        """
+        for node, s in able.items():
+            machine, duties = self.world.machines[node], s.duties
+            if node in self.records.back and self.world.heap.now - self.records.back[node] < COMING_BACK_MS:
+                continue
+            for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
+                if duty.had is fact:
+                    continue
+                if duty.ticket is None and not duty.found and duty.had is not None:
+                    return f"node {node}: {duty.name.value} is {fact}, but the core has recorded {duty.had}"
+                if serves(self.world, machine):
+                    self.records.allowances.use(Allowance.DUTY_UNKNOWN, node, duty.name.value)
+        return None
+
+    def _one_address(self, able: dict[NodeId, State]) -> str | None:
+        """Check that at most one node of a view has the cloud IP.
+
+        A node that is still trying to remove the address is not counted. The removal can take long: if another program keeps
+        adding the address, the node retries with a back-off. A node outside a quorate view is not counted either.
+        """
+        holders: dict[object, NodeId] = {}
+        for node, s in able.items():
+            duty = s.duties.address
+            if not self.world.machines[node].address:
+                continue
+            removes = duty.had is None and not duty.toward
+            if removes or s.mode is Mode.ADOPTING or not s.quorum.quorate or not s.group.settled:
+                self.records.allowances.use(Allowance.ADDRESS_KEPT, node, "the cloud IP")
+                continue
+            if s.group.ring in holders:
+                return f"nodes {holders[s.group.ring]} and {node} both have the cloud IP in ring {s.group.ring}"
+            holders[s.group.ring] = node
+        return None

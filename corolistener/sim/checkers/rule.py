@@ -1,0 +1,79 @@
+"""What every checker has: the moments at which it is called, and the records that all checkers share."""
+
+from corolistener.core.model.config import ConfigId
+from corolistener.core.protocol.actions import StartVm, TicketedAction
+from corolistener.core.protocol.messages import Message
+from corolistener.core.state import State
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.allowances import Allowances
+from corolistener.sim.checkers.health import Health
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world.nodes import Daemon
+from corolistener.sim.world.world import World
+
+
+class Records:
+    """What several checkers need to know about a run.
+
+    - `away`: for each node whose daemon is dead or paused, the time at which the outage began.
+    - `back`: for each node, the time at which its daemon last became responsive again.
+    - `owed`: the tasks that the working majority can do and has not done, each with the time from which its deadline counts.
+    - `placed`: the stable identifiers (see `image_of`) of all VMs that have ever been in a ledger.
+    - `spoken`: all instances that a daemon has ever reported, as (node, stable identifier of the VM).
+    - `leased`: for each node, the most recent daemon process that has held a lease.
+    """
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.health = Health(world)
+        self.allowances = Allowances(world.heap)
+        self.away: dict[NodeId, int] = {}
+        self.back: dict[NodeId, int] = {}
+        self.owed: dict[str, int] = {}
+        self.placed: set[VmName] = set()
+        self.spoken: set[tuple[NodeId, VmName]] = set()
+        self.leased: dict[NodeId, Daemon] = {}
+
+
+class Rule:
+    """A checker. It overrides the methods that it needs, and each returns the first violation, or None."""
+
+    def __init__(self, records: Records) -> None:
+        self.records, self.world = records, records.world
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        """Check the cluster after an event. `able` holds the state of each daemon that has no unprocessed events."""
+        return None
+
+    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+        """Check an action when the daemon issues it."""
+        return None
+
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        """Check an action immediately before it takes effect on this machine."""
+        return None
+
+    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
+        """Check an action that has changed corosync.conf. `before` is the id of the file before the action."""
+        return None
+
+    def created(self, node: NodeId, action: StartVm) -> str | None:
+        """Check the start of a VM when the hypervisor has answered."""
+        return None
+
+    def decided(self, node: NodeId, message: Message) -> str | None:
+        """Check a message when the core decides to send it."""
+        return None
+
+    def said(self, node: NodeId, message: Message) -> str | None:
+        """Check a message that corosync has accepted."""
+        return None
+
+
+class VmRule(Rule):
+    """A checker of a cluster with VMs."""
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        assert self.world.vm_world is not None
+        self.vm_world = self.world.vm_world

@@ -1,0 +1,81 @@
+"""Carries out the actions of a daemon, except those about VMs: when each action ends, and whether it outlives its daemon."""
+
+from corolistener.core.protocol.actions import (
+    KeepDefinitions,
+    KillService,
+    Record,
+    ReloadConfig,
+    StartService,
+    StopService,
+    TicketedAction,
+)
+from corolistener.core.protocol.events import (
+    Outcome,
+    Result,
+)
+from corolistener.core.protocol.lanes import LaneKind, lane_kind
+from corolistener.engine.ports import Cancel, Finish
+from corolistener.sim.machine.machines import CONFIG_MS, LATENCY_MS, do, fault_of
+from corolistener.sim.world import corosync_lane, manager
+from corolistener.sim.world.nodes import Daemon
+
+LANE_KINDS: tuple[LaneKind, ...] = ("address", "lock", "service", "config", "store", "corosync")
+
+
+def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
+    """Begin an action. Returns the function that cancels it."""
+    daemon.count()
+    world, machine, boot = daemon.world, daemon.machine, daemon.machine.boot
+    world.tell(machine.id, action)
+    refused = machine.kill_fails(action)
+    if isinstance(action, KillService) and not refused:
+        machine.kills, machine.jobs_until = machine.kills + 1, 0
+    kills, over = machine.kills, False
+    world.checker.begins(machine, action)
+
+    def carry_out() -> Outcome:
+        world.checker.before(machine, action)
+        text, file = machine.disk.text, machine.disk.load()[0].id if lane_kind(action) == "config" else None
+        if isinstance(action, corosync_lane.Asked):
+            return corosync_lane.carry_out(world, machine.id, action)
+        outcome = manager.carry_out(world, machine.id, action) or do(machine, action, lambda: world.reload(machine.id))
+        if file is not None and machine.disk.text != text:
+            world.checker.after(machine, action, file)
+        return outcome
+
+    def end() -> None:
+        nonlocal over
+        if over or machine.boot != boot or not machine.powered:
+            return
+        if machine.kills != kills and isinstance(action, StartService | StopService):  # the service was killed
+            return
+        over = True
+        survives = isinstance(action, StartService | StopService | KillService | Record | KeepDefinitions)
+        if not daemon.alive and not (survives and world.chance.happens(0.5)):
+            return
+        if not daemon.alive and lane_kind(action) == "store" and machine.id in world.daemons:
+            return  # the next daemon has opened the file, which rolled back the killed daemon's unfinished write
+        outcome = _failure(daemon, action, refused) or carry_out()
+        if not (isinstance(action, ReloadConfig) and "reload-answer" in machine.hung):
+            daemon.do(lambda: finish(outcome))
+
+    def cancel() -> None:
+        nonlocal over
+        if not over and not refused and daemon.alive and world.chance.happens(0.5) and not machine.hung & {fault_of(action)}:
+            carry_out()
+        over = True
+
+    if fault_of(action) not in machine.hung:
+        takes_ms = world.chance.vary(*LATENCY_MS.get(type(action), CONFIG_MS))
+        when = world.heap.now + (machine.stop_ms or takes_ms if isinstance(action, StopService) else takes_ms)
+        if isinstance(action, StartService | StopService):  # systemd runs one job at a time, regardless of the caller
+            when = machine.jobs_until = max(when, machine.jobs_until + 1)
+        world.heap.at(when, end)
+    return cancel
+
+
+def _failure(daemon: Daemon, action: TicketedAction, refused: bool) -> Outcome | None:
+    """Return the outcome of a kill that fails, or None. An unkillable service survives if the other nodes wait for it."""
+    if isinstance(action, KillService) and 0 < daemon.machine.unkillable_ms < daemon.pump.core.state.role.serves_ms:
+        return Outcome(Result.FAILED, "it runs elsewhere")
+    return Outcome(Result.FAILED, "operation not permitted") if refused else None

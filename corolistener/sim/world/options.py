@@ -1,0 +1,136 @@
+"""The options of a simulated cluster and its VMs, and their notation in stories and seeds."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from corolistener.core.model.config import (
+    CloudAddress,
+    EvictionPolicy,
+    OnShutdown,
+    OnTakeover,
+    ProofKind,
+    Serving,
+    Timing,
+    VmConfig,
+)
+from corolistener.core.model.needs import stored
+from corolistener.core.model.vm import Vm
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.corosync.votequorum import QuorumOptions
+from corolistener.sim.machine.instances import uuid_of
+
+CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
+GIB = 1024 * 1024
+STORAGE = "shared"
+
+
+@dataclass(frozen=True, slots=True)
+class VmOptions:
+    """The VM options that all nodes share.
+
+    - `watchdog_ms`: the watchdog timeout, or 0 if the nodes have no watchdogs.
+    - `agents`: True if every node can fence every other node.
+    - `boots_after_ms`: the delay until a reset or fenced machine is powered on again, or None if it stays off.
+    - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
+    - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
+    - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
+    """
+
+    watchdog_ms: int = 10_000
+    agents: bool = False
+    proofs: tuple[ProofKind, ...] = VmConfig().proofs
+    boots_after_ms: int | None = 20_000
+    memory_kib: int = 64 * GIB
+    memories: tuple[tuple[NodeId, int], ...] = ()
+    cpus: int = 16
+    vm_limit: int | None = None
+    parallel_starts: int = 4
+    on_shutdown: OnShutdown = OnShutdown.MIGRATE
+    disallowed: EvictionPolicy = EvictionPolicy.KILL
+    locks: bool = False
+    """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
+    weak: str = ""
+    weak_watchdogs: bool = False
+
+    def memory_of(self, node: NodeId) -> int:
+        return dict(self.memories).get(node, self.memory_kib)
+
+
+@dataclass(slots=True)
+class Options:
+    """The settings that all nodes of a simulated cluster share."""
+
+    timing: Timing = field(default_factory=Timing)
+    cloud: CloudAddress | None = CLOUD
+    on_takeover: OnTakeover = OnTakeover.SWAP
+    database: bool = False
+    two_node: bool = False
+    quorum: QuorumOptions = field(default_factory=QuorumOptions)
+    vms: VmOptions | None = None
+    serving: Serving = Serving()
+
+
+def read_options(words: Sequence[str]) -> VmOptions:
+    """Parse the options of the command `vms`. Raises ValueError.
+
+    `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]]`
+    """
+    named = dict(word.partition("=")[::2] for word in words)
+    known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
+    if unknown := sorted(named.keys() - known):
+        raise ValueError(f"no option named {unknown[0]!r}")
+    usual = VmOptions()
+    memory = [gib_kib(text) for text in named.get("memory", "64G").split(",")]
+    return VmOptions(
+        watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
+        agents="agents" in named,
+        proofs=tuple(map(ProofKind, named["proofs"].split(","))) if "proofs" in named else usual.proofs,
+        boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
+        memory_kib=memory[0],
+        memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
+        vm_limit=int(named["limit"]) if "limit" in named else None,
+        parallel_starts=int(named.get("parallel", usual.parallel_starts)),
+        on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
+        disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
+        locks="locks" in named,
+        weak="this node is a virtual machine" if "weak" in named else "",
+        weak_watchdogs=named.get("weak") == "known",
+    )
+
+
+def read_vm(name: VmName, words: Sequence[str]) -> Vm:
+    """Parse the options of a VM. Raises ValueError.
+
+    `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
+    [needs=bridge:vmbr1,...]`
+    """
+    options = dict(word.split("=", 1) for word in words)
+
+    def names(key: str) -> frozenset[str]:
+        return frozenset(options[key].split(",")) if key in options else frozenset()
+
+    return Vm(
+        name,
+        gib_kib(options.get("memory", "4G")),
+        int(options.get("cpus", 1)),
+        priority=int(options.get("priority", 0)),
+        start_order=int(options.get("order", 0)),
+        storages=frozenset({STORAGE}),
+        together=names("together"),
+        apart=names("apart"),
+        nodes=frozenset(NodeId(int(each.removeprefix("n"))) for each in names("nodes")) or None,
+        uuid=uuid_of(options.get("uuid", name)),
+        later=stored(each.replace(":", " ") for each in names("needs")) if "needs" in options else (),
+    )
+
+
+def span_ms(text: str) -> int | None:
+    """Parse a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
+    if text in ("off", "never"):
+        return None
+    return int(text.removesuffix("ms").removesuffix("s")) * (1 if text.endswith("ms") else 1000)
+
+
+def gib_kib(text: str) -> int:
+    return int(text.removesuffix("G")) * GIB
