@@ -109,6 +109,7 @@ def test_vms_run_through_an_upgrade_a_new_key_reboots_and_a_purge(rack: Cluster,
         third.run(["dpkg", "--purge", "corolistener"], timeout=3 * LIMIT_S)
         assert not admits(third, first)
         assert not list(third.path("/etc/pki").rglob("*.pem"))
+        assert not list(third.path("/etc/corosync").glob("*authkey*"))
         third.run(["systemctl", "restart", "libvirtd"])
         third.run(["virsh", "list"])
         assert [witness.starts(name) for name in VMS] == [1, 1, 1], "every move was live"
