@@ -118,7 +118,16 @@ def _run(command: Callable[[], int], args: argparse.Namespace) -> int:
         return command()
 
     with interruptible():
-        return watch.repeat(again, args.json) if getattr(args, "watch", False) else command()
+        try:
+            return watch.repeat(again, args.json) if getattr(args, "watch", False) else command()
+        except CorolistenerError as error:
+            from corolistener.cli.checks import first_step
+            from corolistener.client import ClientError
+
+            if not isinstance(error, ClientError) or not first_step.is_due(args.config):
+                raise
+            complain(first_step.INIT)
+            return 1
 
 
 def module_of(verb: str) -> ModuleType:

@@ -90,7 +90,8 @@ def test_settings_that_cannot_be_used_exit_78(typed: Type, root: Path) -> None:
     assert "corolistener.toml:2: cloud.ip: expected" in got.err
 
 
-def test_no_daemon_exits_1(typed: Type) -> None:
+def test_no_daemon_exits_1(typed: Type, root: Path) -> None:
+    (root / "key").touch()
     got = typed("status")
     assert (got.status, got.out, got.err.count("\n")) == (1, "", 1)
     assert "systemctl start corolistener" in got.err

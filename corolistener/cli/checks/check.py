@@ -5,6 +5,7 @@ there is an error. All checks run in parallel and time out after about one secon
 """
 
 import argparse
+import contextlib
 import dataclasses
 import hashlib
 import json
@@ -17,7 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli.checks import fencing, host, permissions, ports, vms
+from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.common import render
@@ -85,6 +86,10 @@ def findings(config: str | None) -> Iterator[Finding]:
     settings = examined.settings
     yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
     asked = started(check_ring.ask)
+    with contextlib.suppress(TimeoutError):  # reported below, as a disk that does not answer
+        if within(start + FILES_S, lambda: first_step.is_due(config)):
+            yield Finding(ERROR, "corosync.conf", first_step.INIT, settings.cluster.corosync_conf)
+            return
     document, facts, told = _corosync_conf(settings.cluster.corosync_conf, start + FILES_S)
     yield from told
     found = Found(settings, document, facts)
