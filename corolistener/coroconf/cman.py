@@ -35,6 +35,7 @@ ADVICE = {
     "quorum_dev_poll": "with a quorum device, this is quorum.device.timeout",
     "debug_mask": "use `corolistener debug`",
     "transport": "corosync 3 uses knet, which is unicast",
+    "bindnetaddr": "knet uses the addresses in the nodelist",
     "clean_start": "a lost node that may run VMs must always be proven to be down",
 }
 """Advice for the administrator about the elements and attributes of cluster.conf that cannot be converted."""
@@ -173,10 +174,14 @@ def _totem(work: _Work) -> None:
     cluster, old = work.root.attrib, work.attributes("totem")
     version = work.number(cluster, "config_version") or "1"
     values = {"version": "2", "cluster_name": cluster.pop("name", ""), "config_version": version}
-    values["keyfile"] = work.attributes("cman").pop("keyfile", "")
+    values["keyfile"] = keyfile = work.attributes("cman").pop("keyfile", "") or old.pop("keyfile", "")
+    if keyfile:
+        usual = "as /etc/corosync/authkey, without totem.keyfile, `corolistener config keygen --rotate` can replace it"
+        work.notes.append(f"the key file {keyfile} is kept: all nodes need it, with at least 128 bytes; {usual}")
     if old.pop("secauth", "on") not in ("off", "0"):
         values |= {"crypto_cipher": "aes256", "crypto_hash": "sha256"}
-        work.notes.append("encryption needs the same key file on all nodes: `corosync-keygen` makes one")
+        if not keyfile:
+            work.notes.append("encryption needs the same key file on all nodes: `corosync-keygen` makes one")
     if (mode := old.pop("rrp_mode", "none")) != "none":
         values["link_mode"] = mode
     if "token" in old:
@@ -202,11 +207,25 @@ def _links(work: _Work, nodes: Sequence[Element]) -> int:
         groups = {place.pop(key, "") for place in places for key in ("mcast", "addr")} - {""}
         if len(ports) > 1 or len(groups) > 1:
             raise ConfigError(work.path, 0, f"link {link} needs one port and one group: {', '.join(sorted(ports | groups))}")
-        if ports:
-            work.add("totem.interface", {"linknumber": str(link), "mcastport": "".join(ports)})
-        if groups:
-            work.notes.append(f"link {link} does not need its multicast group {groups.pop()}: knet sends by unicast")
+        own = _interface(work, link)
+        old, port = "".join(ports), work.number(own, "mcastport")
+        if old and port not in ("", old):
+            work.notes.append(f"link {link} gets the port {port} of its <interface>, not {old}")
+        if port or old:
+            work.add("totem.interface", {"linknumber": str(link), "mcastport": port or old})
+        if group := own.pop("mcastaddr", "") or "".join(groups):
+            work.notes.append(f"link {link} does not need its multicast group {group}: knet sends by unicast")
     return links
+
+
+def _interface(work: _Work, link: int) -> Values:
+    """Return the attributes of the link's <interface> in <totem>; {} if it does not exist."""
+    for each in work.root.findall("totem/interface"):
+        if each not in work.read and each.get("ringnumber", "0").strip() == str(link):
+            work.read.add(each)
+            each.attrib.pop("ringnumber", None)
+            return each.attrib
+    return {}
 
 
 def _nodelist(work: _Work, ids: Mapping[Element, str], links: int) -> None:

@@ -106,3 +106,27 @@ def test_a_file_with_a_mistake_gets_one_line(typed: Type, root: Path, old: str, 
     got = typed("convert", str(root / "cluster.conf"))
     assert (got.status, got.out, got.err.count("\n")) == (78, "", 1)
     assert said in got.err
+
+
+def test_a_key_file_is_kept_and_named(typed: Type, root: Path) -> None:
+    text = EXAMPLE.read_text().replace("<cman ", '<cman keyfile="/etc/cluster/key" ').replace('secauth="off"', "")
+    (root / "cluster.conf").write_text(text)
+    got = typed("convert", str(root / "cluster.conf"), "--only", "corosync")
+    assert parse(got.out.encode()).get("totem.keyfile") == "/etc/cluster/key"
+    assert "the key file /etc/cluster/key is kept" in got.err
+    assert "`corosync-keygen` makes one" not in got.err
+
+
+@pytest.mark.parametrize(
+    ("interfaces", "ports"),
+    [
+        ('<interface mcastport="5500" mcastaddr="239.1.1.9"/>', ["5500", "6810"]),
+        ('<interface ringnumber="1" mcastport="5502"/><interface ringnumber="0" bindnetaddr="10.0.0.0"/>', ["6809", "5502"]),
+        ('<interface ringnumber="5" mcastport="5502"/>', ["6809", "6810"]),
+    ],
+)
+def test_the_port_of_an_interface_is_carried_over(typed: Type, root: Path, interfaces: str, ports: list[str]) -> None:
+    (root / "cluster.conf").write_text(EXAMPLE.read_text().replace('"2000"/>', f'"2000">{interfaces}</totem>'))
+    got = typed("convert", str(root / "cluster.conf"), "--only", "corosync")
+    assert [link.get("mcastport") for link in parse(got.out.encode()).sections("totem.interface")] == ports
+    assert (": <interface> is left out" in got.err) == (ports == ["6809", "6810"])
