@@ -19,11 +19,14 @@ def machine(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     prepare(root, monkeypatch)
 
 
-def answers(daemon: Told, **planned: Any) -> None:
+def answers(daemon: Told, others: str = "member member member", **planned: Any) -> None:
     async def answer(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
         if verb == "plan":
             assert args == {"lose": [3]}
             return {**PLAN, **planned}
+        if verb == "nodes":
+            states = enumerate(["member", *others.split()], 3)
+            return {"nodes": [{"id": node, "votes": 1, "state": state} for node, state in states]}
         assert verb == "vms"
         return {"unmanaged": [{"name": "own", "why": "", "node": None}, {"name": "other", "why": "", "node": 2}]}
 
@@ -74,3 +77,14 @@ def test_what_is_put_aside_keeps_its_content(root: Path) -> None:
     [kept] = root.glob("corosync.conf.left-*")
     assert kept.read_bytes() == before
     assert next(root.glob("state.left-*/ledger")).read_text() == "rows"
+
+
+@pytest.mark.parametrize(
+    ("states", "warned"),
+    [("member member", True), ("member member member", False), ("member member dead", True), ("member", False)],
+)
+def test_a_removal_warns_if_the_rest_has_no_margin(typed: Type, daemon: Told, states: str, warned: bool) -> None:
+    answers(daemon, states)
+    got = typed("leave", "--remove", "--dry-run")
+    assert ("2 votes are present and quorum needs 2" in got.err, bool(got.err)) == (warned, warned)
+    assert typed("leave", "--dry-run").err == ""

@@ -6,7 +6,7 @@ Without --remove, the node stays in the nodelist, and rejoins when corosync and 
 import argparse
 import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -64,6 +64,8 @@ def run(args: argparse.Namespace) -> int:
         if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in daemon.request("vms", {"most": 0})["unmanaged"] if each["node"] in (None, me)]
+        if args.remove and (warning := _narrow(daemon.request("nodes", {})["nodes"], me)):
+            complain(f"{warning} once node {me} is removed")
     if not steps.confirmed(args, _plan(args, found, me, unmanaged)):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me):
@@ -98,6 +100,14 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {me}` says why"
     return ""
+
+
+def _narrow(nodes: Sequence[Mapping[str, Any]], me: NodeId) -> str:
+    """Return a warning if the other nodes, and the quorum device, have no vote to spare. Otherwise return ""."""
+    rest = [each for each in nodes if each["id"] != me]
+    votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
+    needed = votes // 2 + 1
+    return render.narrow({"votes": here, "needed": needed}) if votes > 1 and here <= needed else ""
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
@@ -163,6 +173,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
         complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
         raise
     print(f"node {me} is removed from the cluster")
+    print("This machine knows the key of the cluster: to lock it out, run `corolistener config keygen --rotate` on a member")
     return 0
 
 

@@ -17,8 +17,10 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
     n2, n4, n8 = cluster.nodes
     settled(cluster, n4)
 
-    said = n4.cli("leave", "--remove", "--forget").stdout
-    assert "node 4 is removed from the cluster" in said
+    said = n4.cli("leave", "--remove", "--forget")
+    assert "node 4 is removed from the cluster" in said.stdout
+    assert "`corolistener config keygen --rotate`" in said.stdout
+    assert "2 votes are present and quorum needs 2" in said.stderr
     wait_for(lambda: everything(n2), "n2 is master")
     settled(cluster, n2, [n2, n8])
     assert b"nodeid: 4" not in in_force(cluster, n2.config_version(), [n2, n8])
