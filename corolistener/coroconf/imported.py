@@ -5,9 +5,9 @@ from corolistener.coroconf.edit import remove
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.first import PRIORITY
 from corolistener.coroconf.problems import Problem, Severity
-from corolistener.coroconf.rewrite import with_node_edited, with_priorities, with_version
+from corolistener.coroconf.rewrite import with_node_edited, with_priorities, with_setting, with_version
 from corolistener.coroconf.tree import Document, parse
-from corolistener.coroconf.validate import problems
+from corolistener.coroconf.validate import PROVIDER, problems
 from corolistener.ids import NodeId
 
 WRONG_VOTES = (
@@ -20,6 +20,18 @@ WRONG_VOTES = (
 )
 """The codes of the vote problems that `import` fixes by removing the offending line. Most such lines would let two partitions
 be quorate at once."""
+NEEDED = (("totem", "version", "2"), ("quorum", "provider", PROVIDER))
+"""The lines that corosync 3 needs, and that VMmanager's files lack: (section, key, value)."""
+
+
+def startable(document: Document) -> tuple[Document, list[str]]:
+    """Add the missing lines of NEEDED, which corosync reads only when it starts. Return the document and the changes."""
+    changes = []
+    for section, key, value in NEEDED:
+        if document.get(f"{section}.{key}") is None:
+            document = with_setting(document, section, key, value)
+            changes.append(f"add {section}.{key}: {value}, which corosync 3 needs")
+    return document, changes
 
 
 def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document, list[str]]:
@@ -28,7 +40,7 @@ def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document
     `here` and `host_name` are this machine's node id and host name. Raises ConfigError for an error that only an administrator
     can correct.
     """
-    changes: list[str] = []
+    document, changes = startable(document)
     while (wrong := _wrong_votes(document)) is not None:
         entry = next(each for each in document.entries() if each.line == wrong.line)
         why = wrong.text.partition("; ")[0]  # omit the advice for administrators after the semicolon

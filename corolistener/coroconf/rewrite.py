@@ -40,7 +40,7 @@ class NodeSpec:
 
 def with_version(data: bytes, version: int, path: str = "corosync.conf") -> bytes:
     """Return the file with totem.config_version set to `version`. The key and the totem section are added if missing."""
-    document = _with(parse(data, path), "totem", "config_version", str(version))
+    document = with_setting(parse(data, path), "totem", "config_version", str(version))
     document.integer("totem.config_version", 0, VERSION_MAX)
     return document.to_bytes()
 
@@ -114,8 +114,9 @@ def with_addresses(data: bytes, nodeid: int, addresses: Sequence[str], path: str
     if len(addresses) != len(old):
         raise ConfigError(path, section.line, f"node {nodeid} has {','.join(old.values())}: give one address for each link")
     changes = dict(zip(old, addresses, strict=True))
-    renamed = {"name": changes[key] for key, value in old.items() if value == section.get("name")}
-    return with_node_edited(data, nodeid, changes | renamed, path)
+    if key := next((key for key in old if old[key] == section.get("name")), ""):
+        changes["name"] = changes[key]
+    return with_node_edited(data, nodeid, changes, path)
 
 
 def _with_key(document: Document, section: Section, key: str, value: str | None) -> Document:
@@ -127,7 +128,7 @@ def _with_key(document: Document, section: Section, key: str, value: str | None)
     return document
 
 
-def _with(document: Document, name: str, key: str, value: str) -> Document:
+def with_setting(document: Document, name: str, key: str, value: str) -> Document:
     """Set `key` to `value` in the section `name`.
 
     If the key exists, update its effective (last) entry. Otherwise add it to the last section of that name, or to a new
@@ -170,7 +171,7 @@ def _counted(document: Document, before: Facts) -> Document:
     after = read_facts(document)
     votes = sum(node.votes for node in after.nodes) - sum(node.votes for node in before.nodes)
     if before.expected_votes is not None and votes:
-        document = _with(document, "quorum", "expected_votes", str(max(1, before.expected_votes + votes)))
+        document = with_setting(document, "quorum", "expected_votes", str(max(1, before.expected_votes + votes)))
     if before.two_node and len(before.nodes) != len(after.nodes) > 2:
-        document = _with(document, "quorum", "two_node", "0")
+        document = with_setting(document, "quorum", "two_node", "0")
     return document

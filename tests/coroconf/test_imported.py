@@ -1,5 +1,7 @@
 """What an import changes in a corosync.conf, and what it leaves as it is."""
 
+from pathlib import Path
+
 import pytest
 
 from corolistener.coroconf.facts import read_facts
@@ -203,3 +205,11 @@ def test_an_error_that_nobody_can_correct_alone_is_refused() -> None:
     text = conf().replace(b"provider: corosync_votequorum", b"provider: other")
     with pytest.raises(ConfigError, match=r"corosync supports is corosync_votequorum; correct this first"):
         imported(parse(text), NodeId(7), "db1")
+
+
+def test_the_sample_of_vmmanager_gets_the_two_lines_that_corosync_3_needs() -> None:
+    before = Path(__file__).with_name("seed.conf").read_bytes()
+    document, changes = imported(parse(before), NodeId(2), "")
+    assert [each.partition(",")[0] for each in changes] == ["add totem.version: 2", "add quorum.provider: corosync_votequorum"]
+    added = [line.strip() for line in document.to_bytes().splitlines() if line not in before.splitlines()]
+    assert added == [b"version: 2", b"provider: corosync_votequorum"]

@@ -20,7 +20,7 @@ Send = Callable[[str | None, str, dict[str, Any]], dict[str, Any]]
 
 
 def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> dict[str, Any]:
-    """Push the result of `edit`, which gets the current file. Return the daemon's answer, or {} if nothing changes.
+    """Push the result of `edit`, which gets the current file. Return the daemon's answer.
 
     The master refuses a file that is based on an outdated version. The edit is then applied to the newer file. `edit` must be
     idempotent, because the next master may complete a change that was reported as failed.
@@ -29,8 +29,7 @@ def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = 
     file, end = Versions(session.load(config).cluster.corosync_conf), time.monotonic() + AGAIN_S
     while True:
         base, text = file.load()
-        if (edited := edit(text)) == text:
-            return {}
+        edited = edit(text)
         try:
             return send(config, "config-push", {"text": base64.b64encode(edited).decode()})
         except RequestRefused as refused:

@@ -1,10 +1,10 @@
 """Set up corolistener on the existing corosync cluster of this machine, and show how to set up the other nodes.
 
-corosync keeps running. Once corolistener runs on all nodes, one transaction updates corosync.conf on all of them.
+corosync keeps running. Once corolistener runs on all nodes, one transaction updates corosync.conf on all of them. If the file
+lacks lines without which corosync 3 has no quorum, they are added first, and corosync is restarted.
 """
 
 import argparse
-import base64
 import contextlib
 import socket
 from collections.abc import Sequence
@@ -14,10 +14,11 @@ from typing import Any
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
-from corolistener.cli.setup import steps
+from corolistener.cli.setup import edits, steps
 from corolistener.client import ClientError
+from corolistener.confchange.apply import config_id
 from corolistener.coroconf.facts import Facts
-from corolistener.coroconf.imported import imported
+from corolistener.coroconf.imported import imported, startable
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import keys
 from corolistener.errors import RequestRefused
@@ -46,17 +47,19 @@ def run(args: argparse.Namespace) -> int:
     conf = Path(found.cluster.corosync_conf)
     facts, me = _cluster(conf)
     steps.corosync_version()
-    _, changes = _imported(conf, me)
+    document, first = startable(steps.corosync_conf(args))
+    _, changes = imported(document, me, socket.gethostname())
     status = _status(args)
     if status is None:
         look_for_rivals()
         _refuse_vms(found)
-    plan = [*(_plan(args, found) if status is None else ()), *_later(conf, facts, changes)]
+    fresh = status is None or bool(first)
+    plan = [*(_plan(args, found, first) if fresh else ()), *_later(conf, facts, changes)]
     if not steps.confirmed(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
         return 0 if args.dry_run else 1
-    if status is None:
-        new = (steps.settings_file(args), Path(found.cluster.key_file))
-        steps.carry_out(args, lambda: _write(args), new, corosync=False)
+    if fresh:
+        new = (steps.settings_file(args), Path(found.cluster.key_file), conf)
+        steps.carry_out(args, lambda: _write(args, document if first else None, me), new, corosync=bool(first))
     return _finish(args, conf, me)
 
 
@@ -91,10 +94,6 @@ def _cluster(conf: Path) -> tuple[Facts, NodeId]:
     return facts, me
 
 
-def _imported(conf: Path, me: NodeId) -> tuple[Document, list[str]]:
-    return imported(parse(Versions(conf).read(), str(conf)), me, socket.gethostname())
-
-
 def _status(args: argparse.Namespace) -> dict[str, Any] | None:
     """Return the status of the local daemon, or None if the daemon is not running."""
     with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
@@ -112,12 +111,13 @@ def _refuse_vms(found: Settings) -> None:
         raise RequestRefused("vms", f"{found.path}: {why}: set it after the import, on all nodes, and restart corolistener")
 
 
-def _plan(args: argparse.Namespace, found: Settings) -> Sequence[str]:
+def _plan(args: argparse.Namespace, found: Settings, first: Sequence[str]) -> Sequence[str]:
     path = steps.settings_file(args)
     return [
         f"keep {path}" if path.exists() else f"write {path}: defaults",
         "keep the key" if steps.has_key(found) else f"make the key {found.cluster.key_file}",
-        *steps.start_plan(vms=False, corosync=False),
+        *(f"in {found.cluster.corosync_conf}: {change}" for change in first),
+        *steps.start_plan(vms=False, corosync=bool(first)),
     ]
 
 
@@ -129,7 +129,11 @@ def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
     return [when, *(f"  {change}" for change in changes)]
 
 
-def _write(args: argparse.Namespace) -> None:
+def _write(args: argparse.Namespace, document: Document | None, me: NodeId) -> None:
+    """Write the settings and the key, and `document` as corosync.conf unless it is None."""
+    if document is not None:
+        Versions(document.path).install(config_id(document.to_bytes()), document.to_bytes(), me, True)
+        print(f"wrote {document.path}")
     steps.write_settings(args, steps.settings_text(steps.settings_file(args), {}))
     found = steps.settings(args)
     if not steps.has_key(found):
@@ -147,10 +151,14 @@ def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
         steps.tell_join(args)
     if status := steps.until(args, _everywhere, AGAIN):
         return status
-    document, changes = _imported(conf, me)  # the file may have changed while the other nodes joined
-    if changes:
-        session.change(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
-    if changes and PROXMOX.exists():
+
+    def adapted(text: bytes) -> bytes:
+        return imported(parse(text, str(conf)), me, socket.gethostname())[0].to_bytes()
+
+    if adapted(text := Versions(conf).read()) == text:  # the file may have changed while the other nodes joined
+        return 0
+    edits.everywhere(args.config, adapted, session.change)
+    if PROXMOX.exists():
         complain(f"Proxmox has a copy of this file: before the next `pvecm` command, copy {conf} to {PROXMOX}")
     return 0
 

@@ -10,6 +10,7 @@ from corolistener.cli.common import render
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import config, import_, steps
 from corolistener.coroconf.facts import Facts
+from corolistener.coroconf.imported import startable
 from corolistener.effects.peer.pull import CLOSED, Newcomer, Pull, Pulled, PullResult, ask_removal, compare, pull
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import CorolistenerError, RequestRefused
@@ -109,14 +110,15 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
     """Set up corolistener on a machine that is already in the corosync cluster, after `corolistener import` on another node."""
     import_.look_for_rivals()
     steps.corosync_version()
+    restart = bool(startable(steps.corosync_conf(args))[1])  # the fetched file has the lines that corosync 3 needs
     plan = [
         f"fetch the key and the settings from {args.source}, and its corosync.conf if it differs; earlier files are kept",
-        *steps.start_plan(vms=False, corosync=False),
+        *steps.start_plan(vms=False, corosync=restart),
     ]
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
     wanted = _wanted(args, found, None)
-    steps.carry_out(args, lambda: _fetch(wanted), _replaced(wanted), corosync=False)
+    steps.carry_out(args, lambda: _fetch(wanted), _replaced(wanted), corosync=restart)
     return steps.until(args, lambda status: import_.arrived(status, others=True), steps.HINT)
 
 

@@ -1,7 +1,6 @@
 """`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (docs/decisions/0033)."""
 
 import argparse
-import base64
 import time
 from collections.abc import Sequence
 from dataclasses import replace
@@ -9,10 +8,10 @@ from pathlib import Path
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
-from corolistener.cli.setup import steps
+from corolistener.cli.setup import edits, steps
 from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import NodeFacts, read_facts
-from corolistener.coroconf.tree import Document
+from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import keys
 from corolistener.effects.keys.rotation import AGAIN, KEYFILE, ring_key
 from corolistener.effects.peer.pull import Pull, compare
@@ -97,7 +96,7 @@ def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
     document = steps.corosync_conf(args)
     if ring_key(document) is None:
         return
-    wait_s = _push(args, rekey.with_totem(document, KEYFILE, str(keyfile) if keyfile else None)) / 1000 + MARGIN_S
+    wait_s = _set(args, KEYFILE, str(keyfile) if keyfile else None) / 1000 + MARGIN_S
     print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, until the rollback window has passed", flush=True)
     time.sleep(wait_s)
     _require_all(args)
@@ -108,15 +107,11 @@ def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
 
     The master lowers this value while the key is being changed (coroconf/rekey).
     """
-    document, value = steps.corosync_conf(args), before.get(rekey.MISS_COUNT)
-    if document.get(rekey.MISS_COUNT) != value:
-        _push(args, rekey.with_totem(document, rekey.MISS_COUNT, value))
+    if steps.corosync_conf(args).get(rekey.MISS_COUNT) != (value := before.get(rekey.MISS_COUNT)):
+        _set(args, rekey.MISS_COUNT, value)
 
 
-def _push(args: argparse.Namespace, document: Document) -> int:
-    """Apply `document` as the new corosync.conf on all nodes. Return how long the change can be rolled back, in ms.
-
-    The time is 0 if the change cannot break the ring.
-    """
-    answer = session.request(args.config, "config-push", {"text": base64.b64encode(document.to_bytes()).decode()})
+def _set(args: argparse.Namespace, path: str, value: str | None) -> int:
+    """Set or remove a totem setting in corosync.conf on all nodes. Return how long the change can be rolled back, in ms."""
+    answer = edits.everywhere(args.config, lambda text: rekey.with_totem(parse(text), path, value).to_bytes())
     return int(answer.get("probation_ms", 0))

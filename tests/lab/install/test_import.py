@@ -1,11 +1,12 @@
 """`import`: a cluster of corosync alone gets corolistener, and corosync goes on running."""
 
 import re
+from collections.abc import Callable
 
-from lab.cluster import Node, wait_for
+from lab.cluster import SEED, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.install.test_init import AUTHKEY, KEY, SETTINGS, ended, typed
-from lab.stories import CALM, master_is, status
+from lab.stories import CALM, master_is, settled, status
 from lab.texts import plain_conf
 
 
@@ -20,6 +21,19 @@ def starts(node: Node) -> None:
     node.start_daemon(supervised=True)
 
 
+def take_over(n1: Node, others: list[Node], start: Callable[[Node], None]) -> None:
+    """Run `import` on `n1`, and the command that it prints on the other nodes."""
+    with typed(n1, "import", start=start) as running:
+        said = n1.path("/tmp/said")
+        wait_for(lambda: "It asks for this token" in said.read_text() or running.poll() is not None, "it prints the token")
+        found = re.search(r"^  corolistener (join .+)\n.*: (\w+)$", said.read_text(), re.MULTILINE)
+        assert found, said.read_text()
+        for node in others:
+            with typed(node, *found[1].split(), token=found[2], start=start) as following:
+                assert "corolistener runs on" in ended(node, following)
+        assert "corolistener runs on all 3 nodes" in ended(n1, running)
+
+
 def test_a_running_cluster_is_taken_over(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(corosync=False, conf=by_hand, **CALM)
     for node in cluster.nodes:
@@ -32,15 +46,7 @@ def test_a_running_cluster_is_taken_over(make_cluster: MakeCluster) -> None:
     cluster.wait_quorate()
     before = {node: node.membership() for node in cluster.nodes}
 
-    with typed(n1, "import", start=starts) as running:
-        said = n1.path("/tmp/said")
-        wait_for(lambda: "It asks for this token" in said.read_text() or running.poll() is not None, "it prints the token")
-        found = re.search(r"^  corolistener (join .+)\n.*: (\w+)$", said.read_text(), re.MULTILINE)
-        assert found, said.read_text()
-        for node in others:
-            with typed(node, *found[1].split(), token=found[2], start=starts) as following:
-                assert "corolistener runs on" in ended(node, following)
-        assert "corolistener runs on all 3 nodes" in ended(n1, running)
+    take_over(n1, others, starts)
 
     master_is(cluster, n1)
     assert {node: node.membership() for node in cluster.nodes} == before, "the ring is the same, so corosync was not restarted"
@@ -48,3 +54,17 @@ def test_a_running_cluster_is_taken_over(make_cluster: MakeCluster) -> None:
     assert "last_man_standing" not in n1.corosync_conf
     assert [each["priority"] for each in status(n1)["nodes"]] == [100, 99, 98]
     assert len({node.path(KEY).read_bytes() for node in cluster.nodes}) == 1
+
+
+def test_the_sample_of_vmmanager_is_made_to_start(make_cluster: MakeCluster) -> None:
+    """corosync 3 does not start with this file, so no transaction can repair it."""
+    cluster = make_cluster(corosync=False, **SEED)
+    n2, n4, n8 = cluster.nodes
+    for node in cluster.nodes:
+        node.corosync_conf = re.sub(r".*\b(version: 2|provider: .*)\n", "", node.corosync_conf)
+        for path in (KEY, AUTHKEY):
+            node.path(path).unlink(missing_ok=True)
+    assert n2.run(["corosync", "-t"], check=False).returncode
+    take_over(n2, [n4, n8], Node.start_all)
+    wait_for(lambda: status(n2)["master"] == 4, "the node with the highest priority is master")
+    settled(cluster, n4)
