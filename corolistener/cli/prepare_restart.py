@@ -4,6 +4,7 @@ import argparse
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.changes import Prepared
 
 
 def arguments(parser: Parser) -> None:
@@ -12,6 +13,6 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Prepare the daemon for a restart, print how much time the new daemon process has to start, and return 0."""
-    answer = session.request(args.config, "prepare-restart", {})
+    answer: Prepared = session.request(args.config, "prepare-restart", {})
     print(f"prepared: the new daemon process has {answer['restart_ms']} ms to start; nothing is released until then")
     return 0

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import groupby
 
+from corolistener.cli.common.outputs import Simulated
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude, redaction
 from corolistener.cli.common.render import REASON
 from corolistener.core.protocol.actions import Answer, TicketedAction
@@ -136,17 +137,17 @@ class _Json(_Text):
     """Prints the timeline as JSON, one object per line."""
 
     def say(self, line: str) -> None:
-        print(json.dumps({"told": self.shown(line)}))
+        print(json.dumps(Simulated(told=self.shown(line))))
 
     def did(self, now: int, node: int, what: Note | Answer | TicketedAction | str) -> None:
         if (text := shown(what)) is not None:
-            print(json.dumps({"now_ms": now, "node": node, "what": self.shown(text)}))
+            print(json.dumps(Simulated(now_ms=now, node=node, what=self.shown(text))))
 
     def fault(self, now: int, text: str) -> None:
-        print(json.dumps({"now_ms": now, "fault": self.shown(text)}))
+        print(json.dumps(Simulated(now_ms=now, fault=self.shown(text))))
 
     def verdict(self, holds: bool, text: str) -> None:
-        print(json.dumps({"holds": holds, "why": self.shown(text)}))
+        print(json.dumps(Simulated(holds=holds, why=self.shown(text))))
 
 
 def worded(what: Note | Answer | TicketedAction | str) -> str | None:

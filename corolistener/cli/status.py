@@ -4,12 +4,15 @@ import argparse
 import contextlib
 import json
 from collections.abc import Iterator
-from typing import Any
+from typing import cast
 
 from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
+from corolistener.wire.answers.status import Address, Debt, Ledger, Status
+from corolistener.wire.answers.vms import VmCounts
 
 LABEL = 14
 
@@ -31,17 +34,17 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def fetch(daemon: Client) -> dict[str, Any]:
+def fetch(daemon: Client) -> FullStatus:
     """Return what `status --json` prints. Raises ClientError."""
-    status = daemon.status()
+    status = cast(FullStatus, daemon.status())
     with contextlib.suppress(RequestRefused):  # an older daemon does not support the requests `vms` and `info`
-        told = daemon.request("vms", {"most": 0})
-        status["vms"] = {key: told[key] for key in ("states", "owed", "nodes")}
+        told = session.summary(daemon)
+        status["vms"] = {"states": told["states"], "owed": told["owed"], "nodes": told["nodes"]}
         status["info"] = daemon.request("info", {})
     return status
 
 
-def lines(status: dict[str, Any]) -> Iterator[str]:
+def lines(status: FullStatus) -> Iterator[str]:
     """Yield the human-readable status: labelled lines about this node, followed by a table of all nodes."""
     if first := render.first_lines(status):
         yield from (*first, "")
@@ -51,17 +54,17 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     yield from nodes(status)
 
 
-def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for each status line about this node. Some lines appear only if there is a problem."""
     node, lease = status["node"], status["lease"]
     yield "version", _version(status)
-    if status.get("held_back_by"):
+    if status["held_back_by"]:
         yield "upgrade", _upgrade(status["level"], status["held_back_by"])
     yield "node", f"{node['id']} {node['name']} {node['address']}".replace("  ", " ")
     yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
     yield from _membership(status)
     yield from _corosync(status)
-    if status.get("unusable"):  # an older daemon does not send this key
+    if status["unusable"]:
         yield "settings", f"using the last good settings: {status['unusable']}"
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
     yield "role", _role(status)
@@ -73,9 +76,8 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
     yield from _cloud_ip(status["address"])
     yield "service", _service(status)
     yield from _configuration(status)
-    if "ledger" in status:  # an older daemon does not send this key
-        yield "ledger", _ledger(status["ledger"])
-    for debt in status.get("owed", ()):
+    yield "ledger", _ledger(status["ledger"])
+    for debt in status["owed"]:
         yield "owed", _owed(debt, status["quorate"])
     if "vms" in status:
         yield from _vms(status["vms"])
@@ -83,44 +85,44 @@ def facts(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "undecodable", f"{status['bad_messages']} messages from other nodes"
 
 
-def _cloud_ip(address: dict[str, Any] | None) -> Iterator[tuple[str, str]]:
+def _cloud_ip(address: Address | None) -> Iterator[tuple[str, str]]:
     """Yield the status lines about the cloud IP."""
     if address is None:
         yield "cloud IP", "none is configured"
         return
     place = f"{address['ip']}/{address['prefix']} on {address['device']}"
     yield "cloud IP", f"{place}, {render.word(render.STATE, address['state'])}"
-    for each in address.get("appeared", ()):  # an older daemon does not send this key
+    for each in address["appeared"]:
         yield "cloud IP", render.appeared(each)
 
 
-def _service(status: dict[str, Any]) -> str:
+def _service(status: Status) -> str:
     """Return the state of the service and its lock files."""
     taken = [name for name in ("service", "relocated") if status["locks"][name]]
     return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
 
 
-def _configuration(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _configuration(status: Status) -> Iterator[tuple[str, str]]:
     """Yield the status lines about corosync.conf, its rollback, and settings that differ between nodes."""
     yield "config", _config(status)
-    if told := status.get("rolled_back"):  # an older daemon does not send this key
+    if told := status["rolled_back"]:
         yield "rollback", f"version {told['version']} is {render.rolled_back(told)}"
-    for each in status.get("differences", ()):  # an older daemon does not send this key
+    for each in status["differences"]:
         yield "differs", f"{each['setting']} is {each['there']} on node {each['node']} and {each['here']} here"
 
 
-def _version(status: dict[str, Any]) -> str:
-    level = f", protocol level {status['level']}" if status.get("level") else ""  # an older daemon does not send this key
+def _version(status: Status) -> str:
+    level = f", protocol level {status['level']}" if status["level"] else ""
     return f"{status['version']}{level}, running for {render.duration(status['uptime_ms'])}"
 
 
-def _upgrade(level: int, nodes: list[int]) -> str:
+def _upgrade(level: int | None, nodes: list[int]) -> str:
     """Return a sentence that names the members with an older version. They keep the cluster at protocol version `level`."""
     who = f"node {nodes[0]} knows" if len(nodes) == 1 else f"nodes {', '.join(map(str, nodes))} know"
     return f"the cluster uses protocol level {level}, because {who} no higher level yet"
 
 
-def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _membership(status: FullStatus) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
@@ -133,37 +135,37 @@ def _membership(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "no vote", f"{vm_text.called(names, node)}: `corolistener votes 1 --node {node}` gives it one"
     if len(info["addresses"]) > 1:
         yield "addresses", " ".join(info["addresses"])
-    for label, key in (("flags", "flags"), ("ports bound", "ports")):
-        if info[key]:
-            yield label, " ".join(map(str, info[key]))
-    for node, awaited in info["awaits"].items():
-        yield "disallowed", f"{vm_text.called(names, int(node))}: {render.word(render.AWAITS, awaited)}"
+    for label, values in (("flags", info["flags"]), ("ports bound", info["ports"])):
+        if values:
+            yield label, " ".join(map(str, values))
+    for key, awaited in info["awaits"].items():
+        yield "disallowed", f"{vm_text.called(names, int(key))}: {render.word(render.AWAITS, awaited)}"
 
 
-def _corosync(status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield (label, text) for each problem of corosync or its network. The status of an older daemon lacks this information."""
-    if status.get("foreign"):
+def _corosync(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for each problem of corosync or its network."""
+    if status["foreign"]:
         yield "corosync", status["foreign"]
-    for each in status.get("missing_links", ()):
+    for each in status["missing_links"]:
         pair = f"nodes {each['node']} and {each['other']} do not hear each other, but node {each['heard_by']} hears both"
         yield "network", f"{pair}: the three nodes cannot form a stable ring"
-    if status.get("corosync_stopped"):
+    if status["corosync_stopped"]:
         yield "corosync", "stopped on this node until the network is repaired, so that the other nodes can form a ring"
 
 
-def _role(status: dict[str, Any]) -> str:
+def _role(status: Status) -> str:
     master = "no master" if status["master"] is None else f"the master is node {status['master']}"
     if status["role"] == "master":
         return "master" + ("" if status["acting"] else ", not acting yet")
     return f"{status['role']}, {master}" if status["role"] != "none" else master
 
 
-def _doing(status: dict[str, Any]) -> str:
+def _doing(status: Status) -> str:
     waits = ", ".join(str(node) for node in status["waits_for"])
     return render.word(render.PHASE, status["phase"]) + (f" (node {waits})" if waits else "")
 
 
-def _config(status: dict[str, Any]) -> str:
+def _config(status: Status) -> str:
     config, file = status["config"], status["file"]
     text = f"version {render.version(config)} is in force"
     if file["sha256"] != config["sha256"]:
@@ -172,12 +174,12 @@ def _config(status: dict[str, Any]) -> str:
     return text + (f"; {rewriting}" if rewriting else "")
 
 
-def _ledger(ledger: dict[str, Any]) -> str:
+def _ledger(ledger: Ledger) -> str:
     """Show the ledger's version and the number of VMs in it. If a majority has not stored the ledger, show the reason."""
     text = f"version {ledger['version']}, {vm_text.count(ledger['placements'])} placed"
-    if ledger.get("doubt"):  # an older daemon does not send this key
+    if ledger["doubt"]:
         text += f"; this node is no witness: {ledger['doubt']}"
-    if ledger.get("waits"):
+    if ledger["waits"]:
         return f"{text}; not open: {ledger['waits']} (`corolistener recover --ledger` forces it open with the available data)"
     if not ledger["open"]:
         return f"{text}; not open, because no quorum has agreed on it yet"
@@ -186,14 +188,14 @@ def _ledger(ledger: dict[str, Any]) -> str:
     return text if ledger["committed"] else f"{text}; not yet on the disks of a majority"
 
 
-def _owed(debt: dict[str, Any], quorate: bool) -> str:
+def _owed(debt: Debt, quorate: bool) -> str:
     """Describe the VMs that may still be running on a lost node.
 
     If the local node has no quorum, it may itself be isolated. The text then describes the other node as unreachable, not as
     gone.
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
-    if debt.get("agent_waits_ms"):  # an older daemon does not send this key
+    if debt["agent_waits_ms"]:
         proof = f"not seen since the cluster started; its fence agent will run in {render.duration(debt['agent_waits_ms'])}"
     if debt.get("agent_said"):
         proof += f"; its fence agent failed: {debt['agent_said']}"
@@ -201,7 +203,7 @@ def _owed(debt: dict[str, Any], quorate: bool) -> str:
     return f"{vm_text.count(debt['vms'])} of node {debt['node']}, which {away}; {proof}"
 
 
-def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _vms(vms: VmCounts) -> Iterator[tuple[str, str]]:
     """Yield the status lines about VMs: the counts by state, the reasons why VMs are down, and the nodes in maintenance."""
     states = [f"{number} {state}" for state, number in sorted(vms["states"].items())]
     if states:
@@ -216,7 +218,7 @@ def _vms(vms: dict[str, Any]) -> Iterator[tuple[str, str]]:
             yield "maintenance", f"{vm_text.called(names, each['id'])}: {how}{by}; {vm_text.count(each['vms'])} there"
 
 
-def nodes(status: dict[str, Any]) -> Iterator[str]:
+def nodes(status: Status) -> Iterator[str]:
     """Yield a table of the nodes. The last column gives the reasons why a node cannot be master."""
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:

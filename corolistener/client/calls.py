@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from corolistener.client.link import Steps
+    from corolistener.wire.answers.status import Status
 
 
 def describe(method: Callable[..., object], call: Callable[..., object]) -> None:
@@ -37,7 +38,7 @@ def _ask(
     args: dict[str, Any],
     takes_s: float | None = 0,
     on_progress: Callable[[dict[str, Any]], None] | None = None,
-) -> Steps[dict[str, Any]]:
+) -> Steps[Any]:
     """Send a request and return the answer.
 
     The timeout is the session's timeout plus `takes_s` seconds. If `takes_s` is None, there is no timeout.
@@ -60,7 +61,7 @@ def _ask(
                 case {"ok": dict() as ok}:
                     return older.complete(verb, ok)
                 case {"error": dict() as refusal}:
-                    raise older.refusal(verb, str(refusal.get("code", "")), str(refusal.get("text", "")))
+                    raise older.refusal(str(refusal.get("code", "")), str(refusal.get("text", "")))
                 case _:
                     raise link.fail("the daemon's answer is neither ok nor error")
     finally:
@@ -73,15 +74,15 @@ def _id(link: Link, which: int | str) -> Steps[int]:
 
 def request(
     self: Link, verb: str, args: dict[str, Any] | None = None, on_progress: Callable[[dict[str, Any]], None] | None = None
-) -> Steps[dict[str, Any]]:
-    """Send a raw request (see wire.control.frames) and return the answer. Calls `on_progress` for each progress report."""
+) -> Steps[Any]:
+    """Send a raw request (see corolistener-json(7)) and return the answer. Calls `on_progress` for each progress report."""
     return _ask(self, verb, args or {}, 0, on_progress)
 
 
 # Queries about the cluster
 
 
-def status(self: Link) -> Steps[dict[str, Any]]:
+def status(self: Link) -> Steps[Status]:
     """Return the data that `corolistener status --json` prints. corolistener-json(7) describes the keys."""
     return _ask(self, "status", {})
 

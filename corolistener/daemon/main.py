@@ -132,7 +132,8 @@ async def _live(
     pull = _pull_server(settings, node)
     operators = Operators(node, pull)
     operators.unmanaged, operators.edit, operators.guarded = node.vms.unmanaged, node.vms.edit, node.vms.guarded
-    control = ControlServer(settings.paths.run, settings.control.group or "", operators)
+    control = ControlServer(settings.paths.run, settings.control.group or "", lambda code, fields: log.say(code, **fields))
+    control.sessions.serve(operators)
     services = Services(node, control.sessions)
     shutdown = cman.serve(operators, control.sessions)
     await control.start()

@@ -9,7 +9,7 @@ exchanging messages.
 """
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Protocol
@@ -24,6 +24,7 @@ from corolistener.core.questions import Questions
 from corolistener.engine.journal import Entry
 from corolistener.history.overview import overview
 from corolistener.ids import NodeId
+from corolistener.wire.answers.status import Status
 from corolistener.wire.control.vms import vms_frame
 
 Frame = dict[str, Any]
@@ -78,7 +79,7 @@ class Chronicle:
     - `now`: a callback that returns the ms since boot.
     """
 
-    def __init__(self, core: Questions, status: Callable[[], Frame], now: Callable[[], int], write: Write) -> None:
+    def __init__(self, core: Questions, status: Callable[[], Status], now: Callable[[], int], write: Write) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
         self._epoch = core.epoch
         self._leased = True
@@ -155,7 +156,7 @@ class Chronicle:
         self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
         for node in nodes:
             self._answer("node-state", node["id"], node, node=node["id"])
-        seen = {None, *(node["id"] for node in nodes)}
+        seen: set[object] = {None, *(node["id"] for node in nodes)}
         while True:
             for vm in page["vms"]:
                 seen.add(vm["name"])
@@ -175,13 +176,13 @@ class Chronicle:
                 self._say("node-state", node=key, answer="null")
         self._end(seen)
 
-    def _answer(self, code: str, key: object, answer: Frame, **fields: object) -> None:
+    def _answer(self, code: str, key: object, answer: Mapping[str, object], **fields: object) -> None:
         text = json.dumps(answer, separators=(",", ":"))
         if self._answers.get(key) != hash(text):
             self._answers[key] = hash(text)
             self._say(code, **fields, answer=text)
 
-    def _back(self, name: str, node: object, state: str, status: Frame) -> None:
+    def _back(self, name: str, node: object, state: str, status: Status) -> None:
         """Remove a VM from the incident's list of VMs that have not recovered yet.
 
         The recovery is recorded only if this node was never cut off, because otherwise the time of recovery is unknown.

@@ -3,22 +3,52 @@
 The event store records the same facts, so the command can also explain past states.
 """
 
-from typing import Any
+from corolistener.wire.answers.status import FileVersion, Node, Status
+from corolistener.wire.answers.typed import TypedDict
+from corolistener.wire.answers.vms import Carrier
 
-Frame = dict[str, Any]
+
+class ClusterFacts(FileVersion):
+    """The keys of the status that describe the whole cluster, and the corosync.conf in force."""
+
+    quorate: bool
+    master: int | None
+    waits_for: list[int]
+    epoch: str | None
 
 
-def overview(status: Frame, carriers: list[Frame]) -> tuple[Frame, list[Frame]]:
+class Owed(TypedDict):
+    """The keys of a lost node's entry in the status that do not change with time."""
+
+    vms: int
+    agent_said: str
+
+
+class NodeFacts(Node):
+    """A node, with what the other parts of the answers report about it."""
+
+    carrier: Carrier | None
+    proof: str | None
+    owed: Owed | None
+
+
+def overview(status: Status, carriers: list[Carrier]) -> tuple[ClusterFacts, list[NodeFacts]]:
     """Return facts about the cluster and about each node. Values that change constantly, such as elapsed times, are omitted.
 
     - `status`: the answer to the `status` request.
     - `carriers`: the list of nodes from the answer to the `vms` request.
     """
-    cluster = {key: status[key] for key in ("quorate", "master", "waits_for", "epoch")}
-    cluster |= {key: status["config"][key] for key in ("version", "sha256")}
+    cluster = ClusterFacts(
+        quorate=status["quorate"],
+        master=status["master"],
+        waits_for=status["waits_for"],
+        epoch=status["epoch"],
+        version=status["config"]["version"],
+        sha256=status["config"]["sha256"],
+    )
     carrying = {each["id"]: each for each in carriers}
     proofs = {each["node"]: each["proof"] for each in status["proven"]}
-    owed = {each["node"]: {"vms": each["vms"], "agent_said": each.get("agent_said", "")} for each in status["owed"]}
+    owed = {each["node"]: Owed(vms=each["vms"], agent_said=each.get("agent_said", "")) for each in status["owed"]}
     return cluster, [
         {**node, "carrier": carrying.get(node["id"]), "proof": proofs.get(node["id"]), "owed": owed.get(node["id"])}
         for node in status["nodes"]

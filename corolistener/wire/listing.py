@@ -6,30 +6,27 @@ request.
 
 TYPE_CHECKING = False  # `corolistener -l` may import this module, and typing is slow to import
 if TYPE_CHECKING:
-    from typing import Any
-
-    Frame = dict[str, Any]
+    from corolistener.wire.answers.status import Node, Status, Table
 
 TITLE = "VMmanager-cloud node list"
 RULE = "=" * 61
 HEADS = ("Id", "Ip", "Status", "Master/Slave", "Priority")
-KEYS = ("id", "ip", "status", "role", "priority")
 WIDTHS = (10, 17, 10, 14, 10)
 
 
-def answer(status: "Frame") -> "Frame":
+def answer(status: "Status") -> "Table":
     """Return the answer for `corolistener -l`.
 
     The table is null during a panic or without quorum, because the client must then print more than the table.
     """
-    return {"table": table(status["nodes"]) if status["quorate"] and not status.get("panic") else None}
+    return {"table": table(status["nodes"]) if status["quorate"] and not status["panic"] else None}
 
 
-def table(nodes: "list[Frame]") -> str:
+def table(nodes: "list[Node]") -> str:
     """Format the node table as specified in behaviour/corolistener.md. Rows are sorted by node id, and columns are
     right-aligned. A null value is shown as `?`."""
-    ordered = sorted(nodes, key=lambda node: int(node["id"]))
-    rows = [HEADS, *(tuple("?" if node[key] is None else str(node[key]) for key in KEYS) for node in ordered)]
+    values = sorted((node["id"], node["ip"], node["status"], node["role"], node["priority"]) for node in nodes)
+    rows = [HEADS, *(tuple("?" if each is None else str(each) for each in row) for row in values)]
     longest = [max(len(row[column]) for row in rows) for column in range(len(WIDTHS))]
     widths = [max(width, most + (column > 0)) for column, (width, most) in enumerate(zip(WIDTHS, longest, strict=True))]
     lines = ["".join(field.rjust(width) for field, width in zip(row, widths, strict=True)) for row in rows]

@@ -1,20 +1,22 @@
-"""The catalogue of JSON keys matches the keys and types of real output, and the generated manual page is up to date."""
+"""The types of the outputs match the keys and types of real output, and the generated manual page is up to date."""
 
 import argparse
+import ast
 import json
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+import json_page
 import pytest
 from daemon.chronicled import Chronicled
 from daemon.simulated import simulated
+from json_page import Entries, Entry
 
-from corolistener.cli import json_page
+import corolistener
+from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
-from corolistener.cli.json_keys import OBJECTS, OUTPUTS
-from corolistener.cli.json_types import Key, Keys
 from corolistener.cli.verbs import VERBS, module_of
 from corolistener.client import connect
 from corolistener.ids import NodeId
@@ -25,7 +27,8 @@ from .test_config import CONF
 from .test_convert import EXAMPLE
 from .test_events import store as store
 
-MAN = Path(__file__).parents[2] / "docs/man"
+OBJECTS = {name: json_page.entries(kind) for name, kind in outputs.OBJECTS.items()}
+OUTPUTS = {name: json_page.described(kind) for name, (kind, _) in outputs.OUTPUTS.items()}
 TYPES = {str: "string", int: "number", float: "number", bool: "boolean", dict: "object", list: "array", type(None): "null"}
 CLUSTER = (
     *("nodes 3", "vms boots=never watchdog=off agents memory=16G", "boot", "settle", "lacks n2 bridge:a"),
@@ -42,8 +45,8 @@ PROOF = ("fence --confirm n3 at n2", "advance 10s", "panic n2 smoke", "advance 2
 STORY = "# Two nodes.\n\nnodes 2\nboot\nsettle\nat 0ms power-off n2\nadvance 1s\n"
 
 
-def keys_in(place: str, keys: Keys, value: Any, path: str = "") -> Iterator[tuple[str, str]]:
-    """Yield (output or object, path) for each key in a real output. Fails if a type is not the one in the catalogue."""
+def keys_in(place: str, keys: Entries, value: Any, path: str = "") -> Iterator[tuple[str, str]]:
+    """Yield (output or object, path) for each key in a real output. Fails if a type is not the documented one."""
     for one in value if isinstance(value, list) else [value]:
         for name, each in one.items():
             here = f"{path}{name}"
@@ -56,7 +59,7 @@ def keys_in(place: str, keys: Keys, value: Any, path: str = "") -> Iterator[tupl
                     yield from keys_in(place, keys, each, f"{here}[]." if isinstance(each, list) else f"{here}.")
 
 
-def content_type(key: Key, value: Any, problem: str) -> str:
+def content_type(key: Entry, value: Any, problem: str) -> str:
     """Check the type of a value. Returns "object" or a name in OBJECTS if it contains objects with fixed keys."""
     base, _, null = key.type.partition(" or ")
     outer, _, inner = base.partition(" of ")
@@ -71,10 +74,10 @@ def content_type(key: Key, value: Any, problem: str) -> str:
 
 def seen(command: str, value: Any) -> set[tuple[str, str]]:
     """Return the keys found in a command's output. Keys of a shared object are attributed to that object, not the command."""
-    output = OUTPUTS[command]
-    shared = OBJECTS.get(output.like, {})
-    found = keys_in(command, {**shared, **output.keys}, value)
-    return {(output.like if place == command and path in shared else place, path) for place, path in found}
+    like, own = OUTPUTS[command]
+    shared = OBJECTS.get(like, {})
+    found = keys_in(command, {**shared, **own}, value)
+    return {(like if place == command and path in shared else place, path) for place, path in found}
 
 
 def asked(typed: Type, commands: Iterable[str]) -> set[tuple[str, str]]:
@@ -99,7 +102,7 @@ def journal(root: Path) -> Path:
     return path
 
 
-def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, root: Path, journal: Path, store: Path) -> None:
+def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root: Path, journal: Path, store: Path) -> None:
     (root / "corosync.conf").write_text(CONF % (3, 99))
     (root / "story").write_text(STORY)
     (root / "corosync.conf.2").write_text(CONF % (2, 99))
@@ -124,9 +127,9 @@ def test_the_catalogue_has_the_keys_of_all_outputs_and_no_others(typed: Type, ro
             scene.play(*faults)
             found |= asked(typed, ("-l", "status", "vm list", "vm show web", "node list", "config log"))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
-    known |= {(name, path) for name, output in OUTPUTS.items() for path in output.keys}
-    assert found - known == set(), "these keys are missing in cli/json_keys"
-    assert known - found == set(), "no output has these keys of cli/json_keys"
+    known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own}
+    assert found - known == set(), "these keys are missing in the types"
+    assert known - found == set(), "no output has these keys of the types"
 
 
 def commands(parser: argparse.ArgumentParser, words: str) -> Iterator[str]:
@@ -139,7 +142,7 @@ def commands(parser: argparse.ArgumentParser, words: str) -> Iterator[str]:
                 yield from commands(below, f"{words} {name}")
 
 
-def test_every_command_with_json_is_in_the_catalogue() -> None:
+def test_every_command_with_json_has_a_type() -> None:
     found = {"-l"}
     for verb in VERBS:
         parser = Parser(verb)
@@ -148,12 +151,27 @@ def test_every_command_with_json_is_in_the_catalogue() -> None:
     assert found == OUTPUTS.keys()
 
 
-def test_every_key_has_a_sentence_and_a_known_type() -> None:
-    every: list[Key] = [key for keys in (*OBJECTS.values(), *(each.keys for each in OUTPUTS.values())) for key in keys.values()]
-    names = {"value", *TYPES.values(), *OBJECTS}
-    assert [key for key in every if not key.meaning.endswith(".")] == []
-    assert {word for key in every for word in re.split(" of | or ", key.type)} <= names
+def test_every_key_and_verb_has_a_sentence() -> None:
+    kinds = [kind for kind, _ in outputs.OUTPUTS.values()]
+    kinds += [kind for verb in json_page.VERBS.values() for kind in json_page.answers(verb)]
+    assert [path for kind in kinds for path, key in json_page.entries(kind).items() if not key.meaning.endswith(".")] == []
+    assert [name for name, verb in json_page.VERBS.items() if not verb.method.__doc__] == []
 
 
-def test_the_page_is_the_catalogue() -> None:
-    assert (MAN / "corolistener-json.7").read_text() == json_page.manual(), "run python -m corolistener.cli.json_page"
+def test_a_command_declares_the_type_that_the_handler_returns() -> None:
+    """mypy cannot see across the socket."""
+    compared = 0
+    for path in Path(corolistener.__file__).with_name("cli").rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None:
+                call = re.match(r"(?:daemon|session)\.request\((?:[\w.]+, )?'([a-z-]+)'", ast.unparse(node.value))
+                if call is not None and not isinstance(getattr(node, "targets", [None])[0], ast.Subscript):
+                    declared = ast.unparse(node.annotation) if isinstance(node, ast.AnnAssign) else "no type"
+                    returned = [kind.__name__ for kind in json_page.answers(json_page.VERBS[call[1]])]
+                    assert declared.rpartition(".")[2] in returned, f"{path}:{node.lineno}"
+                    compared += 1
+    assert compared > 10
+
+
+def test_the_page_is_up_to_date() -> None:
+    assert json_page.PAGE.read_text() == json_page.manual(), "run scripts/json-page"

@@ -155,7 +155,10 @@ def test_a_ledger_says_what_it_lacks(changes: dict[str, Any], end: str) -> None:
 def test_what_is_owed_is_said_with_its_proof() -> None:
     told = {
         **copy.deepcopy(STATUS),
-        "owed": [{"node": 9, "vms": 3, "proof": None}, {"node": 13, "vms": 1, "proof": "operator"}],
+        "owed": [
+            {"node": 9, "vms": 3, "proof": None, "agent_waits_ms": 0},
+            {"node": 13, "vms": 1, "proof": "operator", "agent_waits_ms": 0},
+        ],
     }
     assert [text for label, text in status.facts(told) if label == "owed"] == [
         "3 VMs of node 9, which is gone; no proof yet that it runs nothing",

@@ -7,13 +7,14 @@ from pathlib import Path
 import pytest
 from daemon.serving import STATUS, Told
 
-from corolistener.cli import json_keys
 from corolistener.cli.common import list_from_corosync, listing, run_directory
 from corolistener.client import connect_admin
 from corolistener.settings import schema
 from corolistener.wire import listing as wire_listing
+from corolistener.wire.answers.status import Status
+from corolistener.wire.answers.typed import keys_of
 from corolistener.wire.control import frames as control
-from corolistener.wire.listing import KEYS, table
+from corolistener.wire.listing import table
 
 from .conftest import Type
 
@@ -145,10 +146,8 @@ def test_the_run_directory_is_found_without_reading_all_settings(tmp_path: Path,
 def test_what_is_said_twice_is_said_alike() -> None:
     assert run_directory.RUN_DIRECTORY == control.RUN_DIRECTORY == schema.Paths().run
     assert run_directory.PATH == schema.PATH
-    assert list(list_from_corosync.UNKNOWN) == list(STATUS)
-    assert set(STATUS) == {key for key in json_keys.STATUS if "." not in key and "[" not in key}
+    assert set(STATUS) == set(keys_of(Status))
     keys = set(STATUS["nodes"][0])
     assert set(list_from_corosync._row(1, "", True)) == keys
-    assert set(KEYS) <= keys
     assert control.encode({"id": 1, "verb": "status", "args": {"table": True}}) == listing.REQUEST
     assert control.encode({"id": 1, "ok": {"table": "x"}})[4:] == listing.HEAD + b"x" + listing.TAIL

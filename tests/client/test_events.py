@@ -38,7 +38,7 @@ def run_dir(tmp_path: Path, handler: Told) -> Iterator[str]:
                 await asyncio.sleep(0.001)
             return {}
 
-        server.sessions.register("plan", published)
+        server.sessions.handlers["plan"] = published
         yield str(tmp_path)
 
 

@@ -6,9 +6,12 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from corolistener.daemon.control.server import ControlServer, Handler
-from corolistener.daemon.control.sessions import Peer
+import corolistener.daemon.main  # noqa: F401 - fills VERBS
+from corolistener.daemon.control.server import ControlServer
+from corolistener.daemon.control.sessions import Peer, Request, Sessions
+from corolistener.daemon.control.verbs import VERBS as VERBS
 from corolistener.errors import RequestRefused
+from corolistener.wire import listing
 
 Progress = Callable[[dict[str, Any]], None]
 Answer = Callable[[str, dict[str, Any], Progress, Peer], Awaitable[dict[str, Any]]]
@@ -86,7 +89,7 @@ STATUS: dict[str, Any] = {
 
 
 class Told:
-    """A `Handler` that gives scripted answers and records the requests."""
+    """Gives scripted answers to all verbs that need a node, and records the requests and the log."""
 
     def __init__(self, answer: Answer | None = None) -> None:
         self.reply: dict[str, Any] = STATUS
@@ -104,16 +107,26 @@ class Told:
             raise RequestRefused("not-now", f"no answer to {verb} is prepared")
         return await self.answer(verb, args, progress, peer)
 
+    def serve(self, sessions: Sessions) -> None:
+        sessions.handlers = dict.fromkeys(VERBS, self._handle) | sessions.handlers
+
+    async def _handle(self, request: Request) -> Any:
+        if request.verb != "status":
+            return await self.request(request.verb, request.args, request.progress, request.session.peer)
+        status: Any = self.status()
+        return listing.answer(status) if request.args.get("table") is True else status
+
     def note(self, code: str, fields: Mapping[str, str]) -> None:
         self.notes.append((code, dict(fields)))
         self.noted.set()
 
 
 @contextmanager
-def serving(run_dir: str, handler: Handler, group: str = "") -> Iterator[ControlServer]:
-    """Run the server while the context is open. Raises what `start` raises."""
+def serving(run_dir: str, handler: Any, group: str = "") -> Iterator[ControlServer]:
+    """Run the server while the context is open. `handler` has the methods `note` and `serve` of a `Told`."""
     loop = asyncio.new_event_loop()
-    server = ControlServer(run_dir, group, handler)
+    server = ControlServer(run_dir, group, handler.note)
+    handler.serve(server.sessions)
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
     try:

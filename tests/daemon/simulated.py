@@ -5,7 +5,7 @@ core knows. The virtual cluster and the server share one thread; other threads s
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -13,6 +13,7 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.core.status.node import Status
+from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
@@ -125,6 +126,13 @@ class Scene:
         asyncio.run_coroutine_threadsafe(create(), self.loop).result(60)
         self.play("settle")
 
+    def note(self, code: str, fields: Mapping[str, str]) -> None:
+        self.node.log.say(code, **fields)
+
+    def serve(self, sessions: Sessions) -> None:
+        sessions.serve(self.operators)
+        RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
+
     async def live(self) -> None:
         while True:
             self.node.pass_time()
@@ -135,9 +143,8 @@ class Scene:
 def simulated(run_dir: str, *commands: str, me: int = 1) -> Iterator[Scene]:
     """Start a cluster, run these commands, and serve the control sockets of node `me`."""
     scene = Scene(commands, NodeId(me))
-    operators = scene.operators = Operators(scene.node, None)  # type: ignore[arg-type]
-    with serving(run_dir, operators) as server:
-        RosterRequests(scene.node, server.sessions, bytes, bool)  # type: ignore[arg-type]
+    scene.operators = Operators(scene.node, None)  # type: ignore[arg-type]
+    with serving(run_dir, scene) as server:
         scene.loop = server._listeners[0].get_loop()
         living = asyncio.run_coroutine_threadsafe(scene.live(), scene.loop)
         try:

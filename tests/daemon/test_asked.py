@@ -7,9 +7,9 @@ import pytest
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.errors import RequestRefused
-from corolistener.ids import NodeId
 from corolistener.wire.control.arguments import LIST_MOST, check, shown
-from corolistener.wire.control.requests import change_of, name_in, request_of
+from corolistener.wire.control.requests import name_in
+from daemon.parsed import parsed
 
 HUGE = 99999999999999999999
 
@@ -21,17 +21,9 @@ def deep(levels: int) -> Any:
     return value
 
 
-def asked(verb: str, args: dict[str, Any]) -> None:
-    check(verb, args)
-    if verb.startswith(("config", "node")):
-        change_of(verb, args)
-    else:
-        request_of(verb, args, [NodeId(1)])
-
-
 def refused(verb: str, args: dict[str, Any]) -> str:
     with pytest.raises(RequestRefused) as found:
-        asked(verb, args)
+        parsed(verb, args)
     text = str(found.value)
     assert found.value.code in ("bad-request", "unknown-node")
     assert text.isprintable()

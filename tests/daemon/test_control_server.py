@@ -86,7 +86,7 @@ def test_the_client_socket_belongs_to_the_group_and_the_admin_socket_does_not(tm
 
 def test_an_unknown_group_is_a_config_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no group 'no-such-group'"):
-        ControlServer(str(tmp_path), "no-such-group", Told())
+        ControlServer(str(tmp_path), "no-such-group", Told().note)
 
 
 @pytest.mark.parametrize("name", [CLIENT, ADMIN])
@@ -145,7 +145,7 @@ def test_an_error_is_answered_and_the_connection_lives(run_dir: Path, handler: T
     client = Raw(run_dir / ADMIN)
     client.send({"id": 1, "verb": "join-token"})
     assert client.receive()["error"]["code"] == code
-    assert [note[0] for note in handler.notes] == (["control-error"] if code == "internal" else [])
+    assert [note[0] for note in handler.notes] == (["request", "control-error"] if code == "internal" else ["request"])
     client.send({"id": 2, "verb": "status"})
     assert "ok" in client.receive()
 
@@ -218,11 +218,11 @@ def test_what_was_asked_before_a_frame_that_is_too_long_is_answered(run_dir: Pat
 
 def test_the_words_of_a_client_come_back_on_one_line(run_dir: Path, handler: Told) -> None:
     async def answer(verb: str, args: dict[str, Any], *_: Any) -> dict[str, Any]:
-        raise RequestRefused("unknown-vm", f"no managed vm is named {args['vm']}")
+        raise RequestRefused("unknown-vm", f"no managed vm is named {args['vm']}\ud800")
 
     handler.answer = answer
     client = Raw(run_dir / ADMIN)
-    client.send({"id": 1, "verb": "vm-stop", "args": {"vm": "a\n\x1b[2Jb\ud800"}})
+    client.send({"id": 1, "verb": "vm-stop", "args": {"vm": "a\n\x1b[2Jb"}})
     assert client.receive()["error"]["text"] == "no managed vm is named a??[2Jb?"
 
 
@@ -251,7 +251,7 @@ def test_a_client_that_does_not_read_is_disconnected_and_noted(run_dir: Path, ha
     slow, other = Raw(run_dir / ADMIN), Raw(run_dir / CLIENT)
     slow.send({"id": 1, "verb": "config-push", "args": {"text": ""}})
     assert gone.wait(LIMIT_S)
-    assert [note[0] for note in handler.notes] == ["control-slow"]
+    assert [note[0] for note in handler.notes] == ["request", "control-slow"]
     assert QUEUED < sent < 4 * QUEUED
     other.send({"id": 1, "verb": "status"})
     assert other.receive()["id"] == 1

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from fuzz.asker import Readers
 
-from corolistener.wire.control.frames import ADMIN, CLIENT, VERBS, Decoder, encode
-from daemon.serving import Told, serving
+from corolistener.wire.control.frames import ADMIN, CLIENT, Decoder, encode
+from daemon.serving import VERBS, Told, serving
 
 MANUAL = (Path(__file__).parents[2] / "docs/client.md").read_text()
 BOTH, CLIENT_ONLY = (set(re.findall("`(.*?)`", re.findall(rf"\n\| {row} \|.*", MANUAL)[0])) for row in ("both", "client"))

@@ -138,7 +138,7 @@ def test_those_who_do_not_read_and_the_idle_take_no_place_of_root(run_dir: Path,
 def test_sabotage_every_reader_gets_a_new_answer(
     run_dir: Path, handler: Told, crowd: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("corolistener.daemon.control.budgets.SHARED", ())
+    monkeypatch.setattr("corolistener.daemon.control.budgets.SNAPSHOT_S", 0)
     process = crowd(NOBODY, PLACES_EACH, 2, True)
     assert said(process) == f"answers {2 * PLACES_EACH}\n"
     assert sum(verb == "vms" for verb, _ in handler.asked) == 2 * PLACES_EACH

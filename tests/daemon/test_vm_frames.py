@@ -17,15 +17,15 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
+from corolistener.daemon.control.verbs import VERBS
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
 from corolistener.wire.control import frames as control
-from corolistener.wire.control.requests import is_request, request_of
 from corolistener.wire.control.vms import plan_frame, vms_frame
+from daemon.parsed import parsed
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
-NODELIST = (N1, N2, N3)
 
 
 def cluster(*commands: str) -> Teller:
@@ -238,9 +238,8 @@ SET = {"priority": -3, "order": 4, "together": ["g", "h"], "apart": [], "nodes":
     ],
 )
 def test_requests(verb: str, args: dict[str, Any], wanted: object) -> None:
-    assert is_request(verb)
-    assert control.VERBS[verb] == control.ADMIN
-    assert request_of(verb, args, NODELIST) == wanted
+    assert VERBS[verb].socket == control.ADMIN
+    assert parsed(verb, args) == wanted
 
 
 @pytest.mark.parametrize(
@@ -266,13 +265,13 @@ def test_requests(verb: str, args: dict[str, Any], wanted: object) -> None:
 )
 def test_what_is_no_order(verb: str, args: dict[str, Any]) -> None:
     with pytest.raises(RequestRefused) as refused:
-        request_of(verb, args, NODELIST)
+        parsed(verb, args)
     assert refused.value.code == "bad-request"
 
 
 def test_a_vm_is_not_confined_to_nodes_that_do_not_exist() -> None:
     with pytest.raises(RequestRefused) as refused:
-        request_of("vm-set", {"vm": "a", "nodes": [1, 9]}, NODELIST)
+        parsed("vm-set", {"vm": "a", "nodes": [1, 9]})
     assert (refused.value.code, "9" in str(refused.value)) == ("unknown-node", True)
 
 

@@ -7,7 +7,9 @@ from copy import deepcopy
 from random import Random
 from typing import Any, NamedTuple
 
-from corolistener.wire.control.frames import ADMIN, LENGTH, MOST, VERBS
+from daemon.serving import VERBS
+
+from corolistener.wire.control.frames import ADMIN, LENGTH, MOST
 
 NOBODY = 4_000_000_000
 """The id of no node. Requests about it are refused, so the cluster is the same after a million requests."""
@@ -213,7 +215,7 @@ class Model:
         Without `admin`, few requests need the admin socket."""
         ways, weights = zip(*self._ways, strict=True)
         valid = self.valid(number)
-        while not admin and VERBS[valid["verb"]] == ADMIN and self.dice.random() < 0.8:
+        while not admin and VERBS[valid["verb"]].socket == ADMIN and self.dice.random() < 0.8:
             valid = self.valid(number)
         body: bytes = self.dice.choices(ways, weights)[0](valid)
         if _may_wait(body):

@@ -4,8 +4,9 @@ import os
 from pathlib import Path
 
 import pytest
+from daemon.serving import VERBS
 
-from corolistener.wire.control.frames import LENGTH, VERBS
+from corolistener.wire.control.frames import LENGTH
 
 from .model import VALID, Model, Sent, written
 from .run import virtual

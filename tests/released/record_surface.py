@@ -15,6 +15,7 @@ import inspect
 import json
 import pkgutil
 import re
+import runpy
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -136,7 +137,8 @@ def hooks() -> Iterator[str]:
 def control() -> Iterator[str]:
     """Yield the verbs of the sockets, the progress codes, and the codes that answers can contain."""
     frames = module("wire.control.frames" if (PACKAGE / "wire/control").is_dir() else "wire.control")
-    yield from (f"control verb {verb} on {socket}" for verb, socket in frames.VERBS.items())
+    sockets = getattr(frames, "VERBS", None) or {name: verb.socket for name, verb in _json_page()["VERBS"].items()}
+    yield from (f"control verb {verb} on {socket}" for verb, socket in sockets.items())
     yield from (f"control progress {code} {name}" for code, names in frames.PROGRESS.items() for name in ("code", *names))
     for node in nodes("core", "daemon", "wire", "cli", "client"):
         match node:
@@ -149,12 +151,24 @@ def control() -> Iterator[str]:
 
 
 def outputs() -> Iterator[str]:
-    """Yield the documented JSON keys, if the release has a catalogue of them."""
-    if (PACKAGE / "cli/json_keys.py").exists():
+    """Yield the documented JSON keys, if the release has types or a catalogue of them."""
+    found = []
+    if (PACKAGE / "wire/answers").is_dir():
+        page = _json_page()
+        found += [(name, page["entries"](kind)) for name, kind in page["OBJECTS"].items()]
+        found += [(name, page["described"](kind)[1]) for name, (kind, _) in page["OUTPUTS"].items()]
+        for name, verb in page["VERBS"].items():
+            found += [(f"answer {name}", page["entries"](kind)) for kind in page["answers"](verb)]
+    elif (PACKAGE / "cli/json_keys.py").exists():
         known = module("cli.json_keys")
-        for name, keys in (*known.OBJECTS.items(), *((name, each.keys) for name, each in known.OUTPUTS.items())):
-            for path, key in keys.items():
-                yield from (f"json {name}: {path} {key.type}", *(f"json {name}: {path} = {code}" for code in key.codes))
+        found += [*known.OBJECTS.items(), *((name, each.keys) for name, each in known.OUTPUTS.items())]
+    for name, keys in found:
+        for path, key in keys.items():
+            yield from (f"json {name}: {path} {key.type}", *(f"json {name}: {path} = {code}" for code in key.codes))
+
+
+def _json_page() -> dict[str, Any]:
+    return runpy.run_path(str(Path(__file__).parents[1] / "json_page.py"))
 
 
 # The log

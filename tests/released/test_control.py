@@ -8,13 +8,12 @@ from typing import Any
 
 import pytest
 from daemon.serving import Told, serving
+from json_page import entries
 from released.record_control import Step, files, played, shape, typed
 
-from corolistener.cli.json_keys import OBJECTS
+from corolistener.cli.common.outputs import OBJECTS
 from corolistener.client import ClientError, connect
-from corolistener.daemon.control import server
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.frames import VERBS
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/control.jsonl"))
 READING = (
@@ -105,7 +104,7 @@ def test_the_client_gives_every_documented_key(older: Recorded, tmp_path: Path) 
     for name, value in (("status", status), ("vm", vms["vms"]), ("node", vms["nodes"])):
         found = {line.split()[0].removeprefix("[].") for line in shape(value)}
         parents = {"", *(path.rpartition(".")[0] for path in found)}
-        assert {path for path in OBJECTS[name] if path.rpartition(".")[0] in parents} - found <= {"owed[].agent_said"}
+        assert {path for path in entries(OBJECTS[name]) if path.rpartition(".")[0] in parents} - found <= {"owed[].agent_said"}
 
 
 def test_the_commands_change_through_an_older_daemon(older: Recorded, tmp_path: Path) -> None:
@@ -116,14 +115,14 @@ def test_the_commands_change_through_an_older_daemon(older: Recorded, tmp_path: 
         assert typed(tmp_path, f"{command} --timeout 0.01")[0] in (0, 1, 3), command
 
 
-def test_what_the_first_release_cannot_do_gets_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_the_first_release_cannot_do_gets_one_line(tmp_path: Path) -> None:
     first = Path(__file__).parent / "fcaa2b9"
     known = [line.split()[2] for line in (first / "surface.txt").read_text().splitlines() if line.startswith("control verb")]
-    monkeypatch.setattr(server, "VERBS", {verb: VERBS[verb] for verb in known})
     files(tmp_path)
     with serving(
         str(tmp_path / "run"), Recorded([json.loads(line) for line in (first / "control.jsonl").read_text().splitlines()])
-    ):
+    ) as server:
+        server.sessions.handlers = {verb: server.sessions.handlers[verb] for verb in known}
         for command in NEWER:
             status, out, err = typed(tmp_path, command)
             assert (status, out, err.count("\n")) == (1, "", 1), (command, err)

@@ -10,8 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.wire.control import frames as control
-from corolistener.wire.control.frames import ADMIN, CLIENT, LENGTH, MOST, VERBS, Decoder, FrameError, encode, request_of
+from corolistener.wire.control.frames import LENGTH, MOST, Decoder, FrameError, encode, request_of
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**60), 2**60) | st.text(),
@@ -116,14 +115,6 @@ def test_frames_after_one_that_cannot_be_read_are_read() -> None:
 
 def test_a_request_may_leave_out_its_arguments() -> None:
     assert request_of({"id": 7, "verb": "status"}) == (7, "status", {})
-
-
-def test_every_verb_has_one_of_the_two_sockets() -> None:
-    assert set(VERBS.values()) == {CLIENT, ADMIN}
-
-
-def test_every_verb_is_described() -> None:
-    assert [verb for verb in VERBS if f"\n    {verb} " not in (control.__doc__ or "")] == []
 
 
 def test_the_codec_costs_json_and_struct() -> None:

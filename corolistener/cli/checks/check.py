@@ -16,12 +16,11 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
-from corolistener.cli.common import render
+from corolistener.cli.common import outputs, render
 from corolistener.cli.common.parser import Parser
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.protocol import commands
@@ -40,6 +39,7 @@ from corolistener.host.local_node import devices_with, node_here
 from corolistener.host.threads import started
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
+from corolistener.wire.answers.status import Status
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60
@@ -61,7 +61,8 @@ def run(args: argparse.Namespace) -> int:
     # Report a loss of quorum first, because it is the cause of most other findings.
     found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
-        print(json.dumps([dataclasses.asdict(finding) for finding in found], indent=2))
+        shown = [outputs.Finding(level=it.level, topic=it.topic, text=it.text, path=it.path, line=it.line) for it in found]
+        print(json.dumps(shown, indent=2))
     else:
         print("\n".join(map(str, found)))
     return int(any(finding.level == ERROR for finding in found))
@@ -113,7 +114,7 @@ def _last_good(config: str | None) -> Iterator[Finding]:
     """Report which settings a running daemon uses while the settings file is invalid."""
     try:
         with connect_to_read(last_good.run_directory(config), DAEMON_S) as daemon:
-            unusable = daemon.status().get("unusable")
+            unusable = daemon.status()["unusable"]
     except ClientError:
         return
     how = (
@@ -204,19 +205,19 @@ def _address(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
 
 
-def _astray(found: Found, status: dict[str, Any] | None) -> Iterator[Finding]:
+def _astray(found: Found, status: Status | None) -> Iterator[Finding]:
     """Report each network device that has the cloud IP although the daemon does not hold the address there.
 
     `status` is the daemon's status, or None if the daemon is not running.
     """
-    address, told = found.settings.address, (status or {}).get("address") or {}
+    address, told = found.settings.address, status["address"] if status else None
     if address is None:
         return
-    held = (address.device,) if told.get("state") in ("held", "in-doubt") else ()
+    held = (address.device,) if told and told["state"] in ("held", "in-doubt") else ()
     if astray := [name for name in devices_with(address.ip) if name not in held]:
         what = "the daemon does not hold it there" if status else "no daemon is running to remove it"
         yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(astray)}, and {what}: `ip addr del`")
-    for each in told.get("appeared", ()):  # an older daemon does not send this key
+    for each in told["appeared"] if told else ():
         yield Finding(WARNING, "cloud IP", f"{render.appeared(each)}: remove it from the network settings")
 
 
@@ -356,16 +357,16 @@ def _daemon(found: Found) -> Iterator[Finding]:
         yield from _astray(found, None)
         return
     yield from _astray(found, status)
-    if status.get("hook") == "silent":
+    if status["hook"] == "silent":
         text = "libvirt does not call the hook, so users can start VMs on the wrong node: `corolistener hooks status`"
         yield Finding(WARNING, "daemon", f"{text}; restart libvirtd if the hook is installed")
-    if status.get("panic"):
+    if status["panic"]:
         yield Finding(ERROR, "daemon", render.panic(status["panic"]))
     if status["mode"] == "broken":
         yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
     else:
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
-    if status.get("unusable"):
+    if status["unusable"]:
         yield Finding(WARNING, "daemon", "it still runs with the last good settings: systemctl reload corolistener")
     for node in status["nodes"]:
         if "cannot-serve" in node["why"]:
@@ -375,9 +376,9 @@ def _daemon(found: Found) -> Iterator[Finding]:
     yield from _edited(found, status)
 
 
-def _compared(status: dict[str, Any]) -> Iterator[Finding]:
+def _compared(status: Status) -> Iterator[Finding]:
     """Report differences in settings and versions between this node's daemon and the daemons of the other nodes."""
-    differences = status.get("differences", ())
+    differences = status["differences"]
     for each in differences:
         if each["setting"] == "version":
             text = f"node {each['node']} runs corolistener {each['there']}, this node {each['here']}"
@@ -391,7 +392,7 @@ def _compared(status: dict[str, Any]) -> Iterator[Finding]:
         yield Finding(OK, "versions", text)
 
 
-def _edited(found: Found, status: dict[str, Any]) -> Iterator[Finding]:
+def _edited(found: Found, status: Status) -> Iterator[Finding]:
     """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
     if hashlib.sha256(Versions(path).read()).hexdigest() != known:

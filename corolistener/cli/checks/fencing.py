@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.client import ClientError, connect_to_read
@@ -12,24 +11,24 @@ from corolistener.effects.fencing.watchdog_device import objection
 from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
+from corolistener.wire.answers.status import Node
 
 TOPIC = "fence agent"
 DAEMON_S = 0.8
-Row = dict[str, Any]
 
 
-def listed(settings: Settings) -> list[Row]:
+def listed(settings: Settings) -> list[Node]:
     """Return the nodes in the daemon's status; [] if the daemon does not answer."""
     try:
         with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
-            return list(daemon.status()["nodes"])
+            return daemon.status()["nodes"]
     except ClientError:
         return []
 
 
-def _fencers(rows: Sequence[Row], node: int) -> tuple[list[int], list[int]]:
+def _fencers(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:
     """Return the other nodes that report an agent for `node`, and those that report none. The rest have not reported."""
-    told = {row["id"]: row["fences"] for row in rows if row["id"] != node and row.get("fences") is not None}
+    told = {row["id"]: fences for row in rows if row["id"] != node and (fences := row["fences"]) is not None}
     return [other for other in told if node in told[other]], [other for other in told if node not in told[other]]
 
 
@@ -50,13 +49,13 @@ def coverage(found: Found) -> Iterator[Finding]:
     if found.facts is None or len(found.facts.nodes) < 2:
         return
     rows, agents, me = listed(found.settings), found.settings.agents, node_here(found.facts.nodes)
-    if agents or any(row.get("fences") for row in rows):
+    if agents or any(row["fences"] for row in rows):
         for node in found.facts.nodes:
             own = node.nodeid == me and bool(fence.levels(agents, node.nodeid, node.name))
             yield from _covered(rows, node.nodeid, node.name or f"node {node.nodeid}", node.nodeid == me, own)
 
 
-def _covered(rows: Sequence[Row], node: int, name: str, here: bool, own: bool) -> Iterator[Finding]:
+def _covered(rows: Sequence[Node], node: int, name: str, here: bool, own: bool) -> Iterator[Finding]:
     """`here`: True if `node` is this node. `own`: True if it also has an agent for itself, which it never uses."""
     able, unable = _fencers(rows, node)
     mend = _mend(unable)
@@ -75,7 +74,7 @@ def _mend(unable: Sequence[int]) -> str:
     return f"add its [[fencing.agent]] on node {', '.join(map(str, unable))}, then `systemctl reload corolistener` there"
 
 
-def tested(rows: Sequence[Row], node: int, here: bool, off: bool) -> Iterator[Finding]:
+def tested(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:
     """Judge the answers of `fence --test`. `here`: True if `node` is this node. `off`: True if an agent reported "off"."""
     able, unable = _fencers(rows, node)
     if off and (here or any(row["id"] == node and row["status"] == "joined" for row in rows)):

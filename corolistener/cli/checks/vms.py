@@ -11,7 +11,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import fencing, host, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
-from corolistener.cli.common import render, vm_text
+from corolistener.cli.common import render, session, vm_text
 from corolistener.client import ClientError, connect_to_read
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
@@ -73,15 +73,15 @@ def needs(found: Found) -> Iterator[Finding]:
     """
     try:
         with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
-            me, told = daemon.status()["node"]["id"], daemon.request("vms", {"most": 0})
+            me, told = daemon.status()["node"]["id"], session.summary(daemon)
     except ClientError:  # another check reports an unreachable daemon
         return
-    own = {node["id"]: node for node in told["nodes"]}.get(me, {})
-    for name in own.get("blocked", ()):  # an older daemon does not send this key
+    own = next((node for node in told["nodes"] if node["id"] == me), None)
+    for name in own["blocked"] if own else ():
         yield Finding(
             WARNING, "vms", f"{name} cannot start here, because a different VM has its name: rename or undefine that VM"
         )
-    for need in own.get("lacks") or ():
+    for need in (own["lacks"] if own else None) or ():
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
         yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
     for why in ("bound", "unkept"):

@@ -5,16 +5,16 @@ import argparse
 import json
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
 
 from corolistener.cli.common import render, session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.members import Member, Members
 from corolistener.wire.control.arguments import one_line
 
 HEAD = "Node  Sts   Inc   Joined               Name"
 LETTERS = {"member": "M", "leaving": "M", "joining": "J", "disallowed": "d", "dead": "X"}
 COLOURS = {"M": render.GREEN, "J": render.YELLOW, "d": render.YELLOW, "X": render.RED}
-FIELDS: dict[str, Callable[[dict[str, Any]], object]] = {
+FIELDS: dict[str, Callable[[Member], object]] = {
     "id": lambda node: node["id"],
     "name": lambda node: one_line(node["name"] or next(iter(node["addresses"]), "-")),
     "type": lambda node: LETTERS.get(node["state"], "X"),
@@ -47,7 +47,8 @@ def run(args: argparse.Namespace) -> int:
     """Print the nodes and return 0. Raises ClientError if the daemon cannot be reached."""
     with session.reader(args.config) as daemon:
         session.tell_panic(daemon.status())
-        nodes = daemon.request("nodes", {})["nodes"]
+        answer: Members = daemon.request("nodes", {})
+    nodes = answer["nodes"]
     if args.json:
         print(json.dumps(nodes, indent=2))
     elif args.fields:
@@ -58,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def lines(nodes: Sequence[dict[str, Any]], addresses: bool) -> Iterator[str]:
+def lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
     """Yield the lines of the node table in the format of `cman_tool nodes`. Times are in the local time zone."""
     if count := sum(node["state"] == "disallowed" for node in nodes):
         yield f"NOTE: There {'is 1 disallowed node' if count == 1 else f'are {count} disallowed nodes'}."

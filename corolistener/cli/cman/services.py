@@ -5,6 +5,7 @@ import json
 
 from corolistener.cli.common import render, session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.programs import Programs
 
 
 def arguments(parser: Parser) -> None:
@@ -16,7 +17,8 @@ def run(args: argparse.Namespace) -> int:
     """Print the programs and return 0. Raises ClientError if the daemon cannot be reached."""
     with session.reader(args.config) as daemon:
         session.tell_panic(daemon.status())
-        services = daemon.request("services", {})["services"]
+        answer: Programs = daemon.request("services", {})
+    services = answer["services"]
     if args.json:
         print(json.dumps(services, indent=2))
         return 0

@@ -5,6 +5,7 @@ import json
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.members import Info, Versions
 
 
 def arguments(parser: Parser) -> None:
@@ -21,9 +22,10 @@ def run(args: argparse.Namespace) -> int:
         session.change(args.config, "reload", {})
         return 0
     with session.reader(args.config) as daemon:
-        info = daemon.request("info", {})
+        info: Info = daemon.request("info", {})
     if args.json:
-        print(json.dumps({key: info[key] for key in ("version", "protocol", "config_version")}, indent=2))
+        versions = Versions(version=info["version"], protocol=info["protocol"], config_version=info["config_version"])
+        print(json.dumps(versions, indent=2))
     else:
         print(f"{info['version']} config {info['config_version']} protocol {info['protocol']}")
     return 0

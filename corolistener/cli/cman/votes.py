@@ -5,6 +5,7 @@ from typing import Any
 
 from corolistener.cli.common import render, session
 from corolistener.cli.common.parser import Parser, complain
+from corolistener.wire.answers.changes import Changed
 
 
 def arguments(parser: Parser) -> None:
@@ -28,10 +29,10 @@ def run(args: argparse.Namespace) -> int:
 
 def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
     """Request a change of votes, print its steps and its result, and return 0."""
-    answer = session.request(config, verb, args, render.Progress())
+    answer: Changed = session.request(config, verb, args, render.Progress())
     print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
     if told := render.probation(answer):
         print(f"the last step: {told}", flush=True)
-    if warning := render.narrow(answer):
-        complain(warning)
+    if "needed" in answer:
+        complain(render.narrow(answer["votes"], answer["needed"]))
     return 0

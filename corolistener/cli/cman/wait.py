@@ -6,6 +6,7 @@ from corolistener.cli.common import render, session, waiting
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import ClientError
+from corolistener.wire.answers.members import Info
 
 EX_TIMEOUT = 2
 """The exit status after a timeout. It is the same as cman_tool's, because existing start scripts expect that status."""
@@ -29,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
 def _look(args: argparse.Namespace) -> Seen:
     try:
         with session.reader(args.config) as daemon:
-            info = daemon.request("info", {})
+            info: Info = daemon.request("info", {})
     except ClientError as error:
         if isinstance(error.__context__, PermissionError):
             raise

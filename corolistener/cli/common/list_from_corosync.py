@@ -14,25 +14,21 @@ from corolistener.corosync.cmap import Cmap
 from corolistener.corosync.errors import CsError, LibraryUnavailable, NotExist
 from corolistener.corosync.quorum import Quorum, QuorumChanged
 from corolistener.errors import CorolistenerError
+from corolistener.wire.answers.status import Node, Status
+from corolistener.wire.answers.typed import keys_of
 
 TYPE_CHECKING = False  # `corolistener -l` imports this module, and typing is slow to import
 if TYPE_CHECKING:
     from typing import Any
 
+    from corolistener.cli.common.outputs import Listing
+
     Row = dict[str, Any]
 
 PATIENCE_S = 2.0
-UNKNOWN = (
-    *("version", "protocol", "level", "held_back_by", "uptime_ms", "cluster", "node", "role", "mode", "phase", "acting"),
-    *("quorate", "ring", "epoch", "master", "waits_for", "lease", "nodes", "config", "file", "address", "service", "locks"),
-    *("bad_messages", "ledger", "owed", "proven", "foreign", "unusable", "differences", "missing_links", "corosync_stopped"),
-    *("rolled_back", "panic", "hook"),
-)
-"""The keys of the daemon's status, in order. A value stays null if corosync cannot provide it. A test compares this list
-with a real status."""
 
 
-def status_from_corosync(why: str) -> Row:
+def status_from_corosync(why: str) -> Listing:
     """Build a partial status from corosync's data. Raises CorolistenerError if corosync cannot be reached.
 
     `why` explains why the daemon is unavailable, and is printed on stderr.
@@ -53,13 +49,16 @@ def status_from_corosync(why: str) -> Row:
     for row in nodes if state.quorate else ():
         if row["status"] == "joined":
             row["role"] = None
-    return {
-        **dict.fromkeys(UNKNOWN),
+    known: Any = {
+        "source": "corosync",
+        **dict.fromkeys(keys_of(Status)),
         "role": None if state.quorate else "none",
         "quorate": state.quorate,
         "ring": f"{state.ring.node}.{state.ring.seq}",
         "nodes": nodes,
     }
+    listing: Listing = known  # unlike in the daemon's answer, each value may be null
+    return listing
 
 
 def _state(quorum: Quorum) -> QuorumChanged:
@@ -74,8 +73,7 @@ def _state(quorum: Quorum) -> QuorumChanged:
 
 
 def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
-    """Return the nodes of the nodelist and any other ring members, sorted by id, in the format of the status
-    (cli/json_keys)."""
+    """Return the nodes of the nodelist and any other ring members, sorted by id, in the format of the status."""
     rows: dict[int, Row] = {}
     for place in itertools.count():
         entry = f"nodelist.node.{place}."
@@ -91,9 +89,8 @@ def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
 
 
 def _row(node: int, ip: str, joined: bool) -> Row:
-    row = {"id": node, "name": None, "ip": ip, "status": "joined" if joined else "left", "role": "-", "priority": 0}
-    unknown = ("replication", "config_version", "member", "eligible", "unable", "fences", "watchdog_ms")
-    return {**row, **dict.fromkeys(unknown), "why": []}
+    status = "joined" if joined else "left"
+    return {**dict.fromkeys(keys_of(Node)), "id": node, "ip": ip, "status": status, "role": "-", "priority": 0, "why": []}
 
 
 def _get(cmap: Cmap, key: str) -> object:

@@ -13,9 +13,9 @@ from corolistener.errors import ConfigError, CorolistenerError
 
 TYPE_CHECKING = False  # defined here, because importing typing takes longer than querying the daemon
 if TYPE_CHECKING:
-    from typing import Any, NoReturn
+    from typing import NoReturn
 
-    Row = dict[str, Any]
+    from corolistener.cli.common.outputs import Listing
 
 PATIENCE_S = 2.0
 """Seconds to wait for the daemon's status before asking corosync instead."""
@@ -122,7 +122,7 @@ def _made_here(directory: str, as_json: bool) -> str:
     """Fetch the status and format the node list locally. Raises CorolistenerError if neither daemon nor corosync answers."""
     finish_start()
     status = _status(directory)
-    if status["source"] == "daemon" and (status.get("panic") or not status["quorate"]):
+    if status["source"] == "daemon" and (status["panic"] or not status["quorate"]):
         from corolistener.cli.common import render
 
         for line in render.first_lines(status):
@@ -136,7 +136,7 @@ def _made_here(directory: str, as_json: bool) -> str:
     return table(status["nodes"])
 
 
-def _status(directory: str) -> "Row":
+def _status(directory: str) -> "Listing":
     """Return the daemon's status, or corosync's data if the daemon does not answer.
 
     Raises CorolistenerError if neither can be reached.
@@ -153,7 +153,7 @@ def _status(directory: str) -> "Row":
     except CorolistenerError as error:
         from corolistener.cli.common.list_from_corosync import status_from_corosync
 
-        return {"source": "corosync", **status_from_corosync(str(error))}
+        return status_from_corosync(str(error))
 
 
 def finish_start() -> None:

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
+from corolistener.wire.answers.changes import Changed
+from corolistener.wire.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
 from corolistener.wire.control.arguments import one_line
 
 WHY = {
@@ -78,18 +80,22 @@ PROOF = {
 """The text for each kind of proof that a lost node runs nothing (core/model/config.ProofKind)."""
 CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}
 """The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
-OWED = {
+NOT_STARTED = {
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
     "given-up": "its node cannot keep it running",
     "disks": "its definition has other disks than it last ran with",
-    "unkept": "running, but no other node could start it: its definition cannot be stored",
-    "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
-    "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
     "frozen": "frozen, so the cluster does not act on it",
     "panic": "VMs are not started or moved during a panic",
     "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use `vm start --on NODE`",
     "soon": "it is being placed",
+}
+"""The text for each reason why no node starts a VM that should run (core/status/vms)."""
+OWED = {
+    **NOT_STARTED,
+    "unkept": "running, but no other node could start it: its definition cannot be stored",
+    "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
+    "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
 }
 """The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vms)."""
 CLOSED = {
@@ -109,6 +115,7 @@ MEMBERSHIP = {
     "dead": "not a member",
 }
 """The state of a node (core/status/roster)."""
+GONE = {"farewell": "it left gracefully", "lost": "it was lost or killed, or its daemon stopped answering"}
 AWAITS = {
     "verdict": "the master admits the node once it has released everything and has the current corosync.conf",
     "eviction": "it has outdated VMs; the master removes it from the ring if it cannot destroy them",
@@ -132,13 +139,13 @@ def word(words: dict[str, str], code: object) -> str:
     return words.get(str(code), str(code))
 
 
-def obstacle(node: dict[str, Any], code: str) -> str:
+def obstacle(node: Node, code: str) -> str:
     """Return the text for `code`, a reason why a node cannot be master. `node` is the node's entry in the daemon's status."""
-    unable = node.get("unable") if code == "cannot-serve" else None  # an older daemon does not send this key
+    unable = node["unable"] if code == "cannot-serve" else None
     return word(WHY, code) + (f": {unable}" if unable else "")
 
 
-def appeared(where: dict[str, Any]) -> str:
+def appeared(where: Appeared) -> str:
     """Return a message saying that another program has added the cloud IP to a network device of this node."""
     times = "once" if where["times"] == 1 else f"{where['times']} times, last"
     return f"another program put it on {where['device']} {times} {duration(where['ms_ago'])} ago, and it was removed"
@@ -157,11 +164,11 @@ def duration(milliseconds: int) -> str:
     return " ".join(f"{amount} {unit}" for amount, unit in parts[first : first + 2])
 
 
-def panic(told: dict[str, Any]) -> str:
+def panic(told: Panic) -> str:
     """Return the warning line that is printed at the top of all output in panic mode."""
-    evidence = f" ({told['evidence']})" if told.get("evidence") else ""
-    since = f" since {told['at']}" if told.get("at") else ""
-    return f"PANIC{since}: {told.get('reason')}{evidence}; no decisions are made about VMs until `corolistener recover`"
+    evidence = f" ({told['evidence']})" if told["evidence"] else ""
+    since = f" since {told['at']}" if told["at"] else ""
+    return f"PANIC{since}: {told['reason']}{evidence}; no decisions are made about VMs until `corolistener recover`"
 
 
 NO_QUORUM = "this node has no quorum: what follows is what it last knew"
@@ -169,12 +176,12 @@ NO_QUORUM = "this node has no quorum: what follows is what it last knew"
 continued without this node."""
 
 
-def first_lines(status: dict[str, Any]) -> list[str]:
+def first_lines(status: Status) -> list[str]:
     """Return the warnings that precede any output about the cluster: one line for panic mode, and one for a loss of quorum."""
-    return ([panic(status["panic"])] if status.get("panic") else []) + ([] if status["quorate"] else [NO_QUORUM])
+    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM])
 
 
-def version(config: dict[str, Any]) -> str:
+def version(config: FileVersion) -> str:
     """Format the version number of a corosync.conf, followed by the first digits of the file's hash."""
     return f"{config['version']} ({str(config['sha256'])[:8]})" if config["sha256"] else "none"
 
@@ -208,23 +215,18 @@ class Progress:
                 return f"{other}: {fields}" if fields else str(other)
 
 
-def done(answer: dict[str, Any]) -> str:
+def done(answer: Changed) -> str:
     """Return the final message for a successful change of corosync.conf."""
-    version_, stored, of = (answer.get(key) for key in ("version", "stored", "of"))
-    members = f", stored by {stored} of {of} members" if of else ""
-    return f"version {version_} is in force{members}"
+    members = f", stored by {answer['stored']} of {answer['of']} members" if answer.get("of") else ""
+    return f"version {answer['version']} is in force{members}"
 
 
-def narrow(answer: dict[str, Any]) -> str:
-    """Return a warning if the changed configuration cannot lose another vote without losing quorum. Otherwise return ""."""
-    if "needed" not in answer:
-        return ""
-    return (
-        f"warning: {answer['votes']} votes are present and quorum needs {answer['needed']}: one more lost vote ends the quorum"
-    )
+def narrow(votes: int, needed: int) -> str:
+    """Return the warning for a cluster that cannot lose another vote without losing quorum."""
+    return f"warning: {votes} votes are present and quorum needs {needed}: one more lost vote ends the quorum"
 
 
-def probation(answer: dict[str, Any]) -> str:
+def probation(answer: Changed) -> str:
     """Return a line that states how long a change can still be rolled back automatically (probation time).
 
     Return "" if the daemon's answer has no probation time. Some changes need no probation, and older daemons do not report it.
@@ -234,7 +236,7 @@ def probation(answer: dict[str, Any]) -> str:
     return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
 
 
-def rolled_back(told: dict[str, Any]) -> str:
+def rolled_back(told: RolledBack) -> str:
     """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
     nodes = ", ".join(map(str, told["lost"]))
     lost = "the quorum was" if not nodes else f"node {nodes} was" if len(told["lost"]) == 1 else f"nodes {nodes} were"

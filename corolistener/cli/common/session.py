@@ -13,6 +13,9 @@ from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import last_good, schema
 from corolistener.settings.schema import Settings
+from corolistener.wire.answers.changes import Changed
+from corolistener.wire.answers.status import Status
+from corolistener.wire.answers.vms import Plan, Vm, Vms
 from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
@@ -51,27 +54,30 @@ def admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
 
 def request(
     config: str | None, verb: str, args: dict[str, Any], on_progress: Callable[[dict[str, Any]], None] | None = None
-) -> dict[str, Any]:
-    """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused."""
+) -> Any:
+    """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused.
+
+    Assign the answer to a variable of its type (wire/answers), so that mypy checks the keys.
+    """
     with admin(config) as daemon:
         tell_panic(status := daemon.status())
         older.check(status, verb, args)
         return daemon.request(verb, args, on_progress)
 
 
-def change(config: str | None, verb: str, args: dict[str, Any]) -> dict[str, Any]:
+def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     """Request a change of corosync.conf, and print its progress, its result and warnings. Returns the answer.
 
     Raises ConfigError, ClientError, RequestRefused.
     """
     from corolistener.coroconf import rekey, restart
 
-    answer = request(config, verb, args, render.Progress())
+    answer: Changed = request(config, verb, args, render.Progress())
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
-    if warning := render.narrow(answer):
-        complain(warning)
+    if "needed" in answer:
+        complain(render.narrow(answer["votes"], answer["needed"]))
     if (files := _last_change(config, answer["version"])) and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
     if files and rekey.changes_crypto(*files):
@@ -120,13 +126,13 @@ def _session(config: str | None, open_session: Callable[[str], Client]) -> Clien
         return session
 
 
-def tell_panic(status: dict[str, Any]) -> None:
+def tell_panic(status: Status) -> None:
     """Print a line on stderr if the cluster is in panic mode."""
-    if status.get("panic"):
+    if status["panic"]:
         complain(render.panic(status["panic"]))
 
 
-def tell_state(status: dict[str, Any], as_json: bool) -> None:
+def tell_state(status: Status, as_json: bool) -> None:
     """Print warnings if the cluster is in panic mode or this node has no quorum.
 
     The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
@@ -152,10 +158,14 @@ def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> li
     """
     with reader(config) as daemon:
         status = daemon.status()
-        listed = [(int(each["id"]), str(each["name"])) for each in status["nodes"]]
+        listed = [(each["id"], each["name"]) for each in status["nodes"]]
         if lost and any(_whole(node) and int(node) not in dict(listed) for node in nodes):
-            remembered = {*status["waits_for"], *(each["node"] for each in (*status["owed"], *status["proven"]))}
-            remembered.update(each["id"] for each in daemon.request("vms", {"most": 0})["nodes"])
+            remembered = {
+                *status["waits_for"],
+                *(each["node"] for each in status["owed"]),
+                *(each["node"] for each in status["proven"]),
+            }
+            remembered.update(each["id"] for each in summary(daemon)["nodes"])
             listed += [(node, "") for node in sorted(remembered - dict(listed).keys())]
     return list(dict.fromkeys(meant(node, listed) for node in nodes))
 
@@ -198,22 +208,34 @@ def node_names(config: str | None) -> dict[int, str]:
 # -- VMs
 
 
-def vms(daemon: Client, **which: Any) -> dict[str, Any]:
+def vms(daemon: Client, **which: Any) -> Vms:
     """Return the daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
-    answer = page = daemon.request("vms", which)
+    answer: Vms = daemon.request("vms", which)
+    page = answer
     while page["more"] is not None:
         page = daemon.request("vms", {**which, "after": page["more"]})
         answer["vms"] += page["vms"]
     return answer
 
 
-def find_vm(daemon: Client, name: str) -> dict[str, Any] | None:
+def summary(daemon: Client) -> Vms:
+    """Return the daemon's answer to `vms` with the nodes and the numbers of VMs, but without the VMs."""
+    return vms(daemon, most=0)
+
+
+def plan(daemon: Client, **which: int | list[int]) -> Plan:
+    """Return the daemon's answer to `plan`. Raises ClientError, RequestRefused."""
+    answer: Plan = daemon.request("plan", which)
+    return answer
+
+
+def find_vm(daemon: Client, name: str) -> Vm | None:
     """Return the daemon's record of one VM; None if the VM is not managed."""
-    found = daemon.request("vms", {"names": [name]})["vms"]
-    return dict(found[0]) if found else None
+    found = vms(daemon, names=[name])["vms"]
+    return found[0] if found else None
 
 
-def vm(config: str | None, name: str) -> dict[str, Any]:
+def vm(config: str | None, name: str) -> Vm:
     """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
     with reader(config) as daemon:
         found = find_vm(daemon, name)

@@ -1,17 +1,17 @@
 """Formats VMs and their nodes as human-readable text. The texts for status codes are in `render`."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
 
 from corolistener.cli.common import render
 from corolistener.core.placement.obstacles import explained
+from corolistener.wire.answers.status import Node
+from corolistener.wire.answers.vms import Carrier, Plan, Refusal, Vm, VmList
 from corolistener.wire.control.arguments import one_line
 
-Frame = dict[str, Any]
 LABEL = 14
 
 
-def names_of(carriers: Iterable[Frame]) -> dict[int, str]:
+def names_of(carriers: Iterable[Carrier | Node]) -> dict[int, str]:
     """Return the display names of the nodes, by id. A node without a name is shown as "node ID"."""
     return {each["id"]: each["name"] or f"node {each['id']}" for each in carriers}
 
@@ -39,14 +39,14 @@ def count(vms: int) -> str:
     return f"{vms} VM" if vms == 1 else f"{vms} VMs"
 
 
-def state(vm: Frame) -> str:
+def state(vm: Vm) -> str:
     """Return the state in one word. A VM without an instance is "down" if it should run, else "off"."""
     if vm["state"] == "none":
         return "down" if vm["on"] else "off"
-    return str(vm["state"])
+    return vm["state"]
 
 
-def refusals(found: Iterable[Frame]) -> str:
+def refusals(found: Iterable[Refusal]) -> str:
     """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
     return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
@@ -62,9 +62,9 @@ PAUSES = {
 """The text for each reason why a VM is suspended, by the `pause` code that the daemon sends."""
 
 
-def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
+def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
-    if pause := vm.get("pause"):  # an older daemon does not send this key
+    if pause := vm["pause"]:
         yield f"suspended: {PAUSES.get(pause, pause)}"
     if vm["frozen"]:
         yield f"frozen: it {vm['frozen']}"
@@ -74,7 +74,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
         yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
         yield "owed: " + owed(vm)
-    if advice := vm.get("advice"):  # an older daemon does not send this key
+    if advice := vm["advice"]:
         yield advice
     if vm["to"] is not None:
         to = called(names, vm["to"])
@@ -83,7 +83,7 @@ def reasons(vm: Frame, names: dict[int, str]) -> Iterator[str]:
     yield from _relocation_problems(vm)
 
 
-def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
+def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield the VM's problems on each node: failed starts or migrations, crashes, and unexpected instances."""
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
@@ -98,32 +98,32 @@ def _node_problems(vm: Frame, names: dict[int, str]) -> Iterator[str]:
             yield f"{instance['state']} on {called(names, instance['node'])} as well, {by}"
 
 
-def _relocation_problems(vm: Frame) -> Iterator[str]:
+def _relocation_problems(vm: Vm) -> Iterator[str]:
     """Yield the reasons why the VM, as currently defined, cannot start on another node."""
-    if unkept := vm.get("unkept"):  # an older daemon does not send this key
+    if unkept := vm["unkept"]:
         elsewhere = "another node would start it from an older definition" if vm["definition"] else "not relocatable"
         yield f"{elsewhere}: its definition cannot be stored: {unkept}"
-    if bound := vm.get("bound"):  # an older daemon does not send this key
+    if bound := vm["bound"]:
         yield f"not relocatable: no other node has {bound}"
     if vm["local"]:
         yield "not relocatable: no other node can access " + ", ".join(vm["local"])
 
 
-def owed(vm: Frame) -> str:
+def owed(vm: Vm) -> str:
     """Return the reason why a VM is down although it should be running."""
     words = render.word(render.OWED, vm["why"])
-    if vm.get("agent_said"):  # an older daemon does not send this key
+    if vm["agent_said"]:
         words += f"; its fence agent failed: {vm['agent_said']}"
     return f"{words}: {refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
 
 
-def standing(vm: Frame, names: dict[int, str]) -> str:
+def standing(vm: Vm, names: dict[int, str]) -> str:
     """Return a progress line with the state, node and problems of a VM."""
     told = "; ".join(reasons(vm, names))
     return f"{vm['name']} is {state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
 
 
-def table(answer: Frame) -> Iterator[str]:
+def table(answer: VmList) -> Iterator[str]:
     """Yield one line per managed VM, then one line per unmanaged VM."""
     names = names_of(answer["nodes"])
     rows = [("name", "node", "state", "gen", "memory", "priority", "")]
@@ -137,7 +137,7 @@ def table(answer: Frame) -> Iterator[str]:
     return render.table(rows)
 
 
-def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+def facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for everything known about one VM."""
     yield "name", vm["name"]
     yield "node", called(names, vm["node"]) + (f", goes to {called(names, vm['to'])}" if vm["to"] is not None else "")
@@ -153,7 +153,7 @@ def facts(vm: Frame, names: dict[int, str]) -> Iterator[tuple[str, str]]:
         "may run on",
         "any node" if vm["nodes"] is None else ", ".join(called(names, each) for each in vm["nodes"]) or "no node",
     )
-    for each in vm.get("lacks", ()):  # an older daemon does not send this key
+    for each in vm["lacks"]:
         yield "cannot start", f"on {called(names, each['node'])} without {each['need']}"
     for instance in vm["instances"]:
         yield "instance", f"{instance['state']} on {called(names, instance['node'])}, generation {instance['generation']}"
@@ -166,7 +166,7 @@ def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
     return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
 
 
-def plan(answer: Frame, names: dict[int, str], without: str) -> Iterator[str]:
+def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     if not answer["quorate"]:
         yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with quorum:"

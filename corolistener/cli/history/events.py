@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 
 from corolistener.cli.common import session, vm_text
+from corolistener.cli.common.outputs import Event
 from corolistener.cli.common.parser import Parser, complain, nearest
 from corolistener.cli.history import times
 from corolistener.cli.history.stores import Stores
@@ -116,8 +117,17 @@ def _print(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
     for each in events:
         when = each["time"].isoformat(timespec="microseconds")
         if as_json:
-            shown = {key: value for key, value in each.items() if key not in ("id", "process", "number")}
-            print(json.dumps({**shown, "time": when}), flush=True)
+            shown = Event(
+                time=when,
+                node=each["node"],
+                severity=each["severity"],
+                code=each["code"],
+                fields=each["fields"],
+                ring=each["ring"],
+                boot=each["boot"],
+                boot_ms=each["boot_ms"],
+            )
+            print(json.dumps(shown), flush=True)
         else:
             line = line_of(each["code"], tuple(each["fields"].items()))
             print(f"{when} {vm_text.called(names, each['node'])} {each['severity']} {line}", flush=True)

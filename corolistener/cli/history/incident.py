@@ -6,11 +6,9 @@ import argparse
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import asdict
 from math import ceil
-from typing import Any
 
-from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common import outputs, render, session, vm_text
 from corolistener.cli.common.history_text import last_words, meaning, seconds, when
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.history.stores import QUICK_S, Found, Stores
@@ -21,7 +19,6 @@ from corolistener.history.incidents import MARKS, MILESTONES, Incident, Step, in
 from corolistener.logs.line import fields_of_nodes, line_of
 from corolistener.wire.control.arguments import one_line
 
-Frame = dict[str, Any]
 SPARE_MS = 5000
 """A margin in ms that widens the time range of a query for an incident's events.
 
@@ -64,6 +61,7 @@ def run(args: argparse.Namespace) -> int:
         raise EffectError("store", marks.missing[-1].removeprefix("here: "))
     found = incidents(list(marks.events.values()))
     missing = _silent(marks) + [f"{who}: its oldest incidents are left out" for who in marks.shortened]
+    frame: outputs.Incidents | outputs.Report
     if args.action == "list":
         frame = {"incidents": [_heading(each) for each in found], "missing": missing}
         lines = _list(frame, stores.names)
@@ -89,12 +87,18 @@ def _silent(found: Found) -> list[str]:
     return [f"no events from {why}" for why in found.missing]
 
 
-def _heading(incident: Incident) -> Frame:
+def _heading(incident: Incident) -> outputs.Incident:
     began = incident.began.isoformat(timespec="milliseconds")
-    return {"id": incident.id, "began": began, "ms": incident.ms, "lost": incident.lost, "quorum_kept": incident.quorum_kept}
+    return {
+        "id": incident.id,
+        "began": began,
+        "ms": incident.ms,
+        "lost": list(incident.lost),
+        "quorum_kept": incident.quorum_kept,
+    }
 
 
-def _report(stores: Stores, incident: Incident, following: Incident | None) -> Frame:
+def _report(stores: Stores, incident: Incident, following: Incident | None) -> outputs.Report:
     found = stores.everywhere(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
     steps = timeline(incident, found.events.values(), following)
     missing = _silent(found) + [
@@ -105,18 +109,34 @@ def _report(stores: Stores, incident: Incident, following: Incident | None) -> F
     return {
         **_heading(incident),
         "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],
-        "vms": [asdict(each) for each in outages(incident, steps)],
+        "vms": [
+            {
+                "vm": it.vm,
+                "was": it.was,
+                "down_ms": it.down_ms,
+                "exact": it.exact,
+                "node": it.node,
+                "up_ms": it.up_ms,
+                "state": it.state,
+                "why": it.why,
+            }
+            for it in outages(incident, steps)
+        ],
         "last_words": [{"node": each["node"], "fields": each["fields"]} for each in incident.words],
         "timeline": [_step(step) for step in steps if step.row["severity"] != "DEBUG"],
         "missing": missing,
     }
 
 
-def _step(step: Step) -> Frame:
+def _step(step: Step) -> outputs.TimelineEntry:
     row = step.row
     return {
         "ms": step.ms,
-        **{key: value for key, value in row.items() if key in ("node", "ring", "severity", "code", "fields")},
+        "node": row["node"],
+        "severity": row["severity"],
+        "code": row["code"],
+        "fields": row["fields"],
+        "ring": row["ring"],
     }
 
 
@@ -145,12 +165,12 @@ def _nodes(nodes: list[int], names: dict[int, str]) -> str:
     return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
 
 
-def _what(frame: Frame, names: dict[int, str]) -> str:
+def _what(frame: outputs.Incident, names: dict[int, str]) -> str:
     lost = [vm_text.called(names, node) for node in frame["lost"]] + ([] if frame["quorum_kept"] else ["the quorum"])
     return f"loss of {vm_text.enumerated(lost)}" if frame["lost"] else "loss of a lease"
 
 
-def _list(frame: Frame, names: dict[int, str]) -> Iterator[str]:
+def _list(frame: outputs.Incidents, names: dict[int, str]) -> Iterator[str]:
     rows = [
         (each["id"], when(each["began"]), "no end" if each["ms"] is None else render.duration(each["ms"]), _what(each, names))
         for each in frame["incidents"]
@@ -159,7 +179,7 @@ def _list(frame: Frame, names: dict[int, str]) -> Iterator[str]:
     yield from frame["missing"]
 
 
-def _show(frame: Frame, names: dict[int, str]) -> Iterator[str]:
+def _show(frame: outputs.Report, names: dict[int, str]) -> Iterator[str]:
     took = "no end is recorded" if frame["ms"] is None else f"over after {render.duration(frame['ms'])}"
     yield f"incident {frame['id']}: {_what(frame, names)} at {when(frame['began'])}; {took}"
     words = (last_words(vm_text.called(names, each["node"]), each["fields"]) for each in frame["last_words"])
@@ -177,7 +197,7 @@ def _show(frame: Frame, names: dict[int, str]) -> Iterator[str]:
         yield from ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ()
 
 
-def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
+def _outage(vm: outputs.Outage, names: dict[int, str]) -> tuple[str, ...]:
     name, was = vm["vm"], vm_text.called(names, vm["was"])
     if vm["up_ms"] is None:
         return name, was, "no end", f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
@@ -186,13 +206,13 @@ def _outage(vm: Frame, names: dict[int, str]) -> tuple[str, ...]:
     return name, was, downtime, f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
 
 
-def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
+def _timeline(steps: list[outputs.TimelineEntry], names: dict[int, str]) -> Iterator[str]:
     """Yield one line for each log entry of the timeline.
 
     Identical entries from several nodes are merged into one line, unless merging would reorder a node's entries. The first
     warning with each log code also shows the meaning of the code.
     """
-    lines: list[tuple[Frame, list[int], str]] = []
+    lines: list[tuple[outputs.TimelineEntry, list[int], str]] = []
     of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
     for step in steps:
         text, node = _text(step, names), step["node"]
@@ -213,7 +233,7 @@ def _timeline(steps: list[Frame], names: dict[int, str]) -> Iterator[str]:
         yield f"{seconds(step['ms'])}  {nodes:{width}}  {text}{meaning(step['code']) if new else ''}"
 
 
-def _text(step: Frame, names: dict[int, str]) -> str:
+def _text(step: outputs.TimelineEntry, names: dict[int, str]) -> str:
     """Return the log line of a timeline step, with node ids replaced by node names."""
     fields = dict(step["fields"])
     for key in fields.keys() & fields_of_nodes(step["code"]):

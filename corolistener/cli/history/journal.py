@@ -6,12 +6,13 @@ import json
 import re
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 from corolistener.cli.common import render, session
+from corolistener.cli.common.outputs import Journal, Journals
 from corolistener.cli.common.parser import Parser, complain, redaction
 from corolistener.errors import EffectError
 from corolistener.host import files
+from corolistener.wire.answers.changes import Dumped
 
 NAME = re.compile(r"journal-(?P<why>[a-z]+)-[0-9T]+(?P<secrets>-secrets)?")
 WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated"}
@@ -28,7 +29,8 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Save the journal or list the saved journals, and return 0. Raises ConfigError, ClientError, EffectError."""
     if args.action == "save":
-        path = session.request(args.config, "journal-dump", {"secrets": not args.redact})["path"]
+        answer: Dumped = session.request(args.config, "journal-dump", {"secrets": not args.redact})
+        path = answer["path"]
         if not path.startswith("/"):  # if saving failed, the daemon sends the reason instead of a path
             raise EffectError("journal", path.strip('"'))
         print(path)
@@ -37,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
         return 0
     found = _saved(Path(session.load(args.config).paths.state))
     if args.json:
-        print(json.dumps({"journals": found}))
+        print(json.dumps(Journals(journals=found)))
     elif found:
         rows = [(j["time"], render.word(WHY, j["why"]), "no" if j["redacted"] else "yes", j["path"]) for j in found]
         print("\n".join(render.table([("saved", "because", "secrets", "file"), *rows])))
@@ -46,8 +48,8 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _saved(directory: Path) -> list[dict[str, Any]]:
-    found = []
+def _saved(directory: Path) -> list[Journal]:
+    found: list[Journal] = []
     try:
         for path in sorted(directory.iterdir()) if directory.exists() else ():
             if name := NAME.fullmatch(path.name):
@@ -55,4 +57,4 @@ def _saved(directory: Path) -> list[dict[str, Any]]:
                 found.append({"path": str(path), "time": time, "why": name["why"], "redacted": not name["secrets"]})
     except OSError as error:
         raise EffectError("journals", files.words(error, directory)) from None
-    return sorted(found, key=lambda each: str(each["time"]))
+    return sorted(found, key=lambda each: each["time"])

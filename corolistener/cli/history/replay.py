@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
+from corolistener.cli.common.outputs import ReplayedStep
 from corolistener.cli.common.parser import Parser, complain, redaction
 from corolistener.engine import journal
 from corolistener.host import text_files
@@ -73,7 +74,7 @@ def _replayed(segment: journal.Segment, brief: bool) -> Iterator[Step]:
 
 
 def _frame(step: Step, redacted: bool) -> str:
-    frame = {"now_ms": step.now, "event": step.event, "actions": step.recorded}
+    frame: ReplayedStep = {"now_ms": step.now, "event": step.event, "actions": step.recorded}
     if step.decided is not None:
         frame |= {"actions": step.decided, "recorded": step.recorded}
     return json.dumps(redact.packed(frame) if redacted else frame)

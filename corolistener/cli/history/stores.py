@@ -82,7 +82,7 @@ class Stores:
             nodes = read_facts(parse(files.read(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
         except (CorolistenerError, OSError):
             nodes = ()
-        self.names = vm_text.names_of({"id": int(node.nodeid), "name": node.name} for node in nodes)
+        self.names = {int(node.nodeid): node.name or vm_text.called({}, node.nodeid) for node in nodes}
         self._owners = {address: self.names[node.nodeid] for node in nodes for address in node.addresses}
         self._sources = [""]  # an empty address means: query all nodes in corosync.conf
         self._silent: list[str] = []

@@ -7,7 +7,7 @@ can explain a past state.
 import argparse
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from corolistener.cli.common import render, session, vm_text
 from corolistener.cli.common.history_text import when
@@ -17,10 +17,10 @@ from corolistener.cli.history.stores import Stores
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
-from corolistener.history.overview import overview
+from corolistener.history.overview import ClusterFacts, NodeFacts, overview
+from corolistener.wire.answers.vms import Candidate, Vm
+from corolistener.wire.control import older
 from corolistener.wire.control.arguments import one_line
-
-Frame = dict[str, Any]
 
 
 class Facts(NamedTuple):
@@ -29,9 +29,9 @@ class Facts(NamedTuple):
     `vm` is the VM that the user asks about. `vm` is None if the user does not ask about a managed VM.
     """
 
-    cluster: Frame
-    nodes: list[Frame]
-    vm: Frame | None
+    cluster: ClusterFacts
+    nodes: list[NodeFacts]
+    vm: Vm | None
 
 
 def arguments(parser: Parser) -> None:
@@ -57,10 +57,11 @@ def run(args: argparse.Namespace) -> int:
     if args.at is not None:
         past, heading = why_past.known_at(Stores(session.load(args.config)), args.at, vm)
         print(heading)
-        facts = Facts(past.cluster, past.nodes, past.vm)
+        then = older.filled(Vm, past.vm) if past.vm is not None else None  # an older daemon may have stored the facts
+        facts = Facts(older.filled(ClusterFacts, past.cluster), [older.filled(NodeFacts, each) for each in past.nodes], then)
     else:
         with session.reader(args.config) as daemon:
-            cluster, nodes = overview(daemon.status(), daemon.request("vms", {"most": 0})["nodes"])
+            cluster, nodes = overview(daemon.status(), session.summary(daemon)["nodes"])
         facts = Facts(cluster, nodes, session.vm(args.config, vm) if vm is not None else None)
     for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
@@ -69,7 +70,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     status, names, nodes = facts.cluster, vm_text.names_of(facts.nodes), {node["id"]: node for node in facts.nodes}
-    master = nodes.get(status["master"])
+    master = nodes.get(status["master"] or 0)
     if not status["quorate"]:
         yield render.NO_QUORUM
     elif master is None:
@@ -87,7 +88,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     yield from why_past.last_master(args.config, args.at, status["master"])
 
 
-def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str:
+def _not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, str]) -> str:
     """Return the reason why this node is not the master."""
     if missing := _missing(node):
         return missing
@@ -100,14 +101,14 @@ def _not_master(node: Frame, master: Frame | None, names: dict[int, str]) -> str
     return f"could be master, too{tie}; `{edit}` would make it master"
 
 
-def _missing(node: Frame) -> str:
+def _missing(node: NodeFacts) -> str:
     """Return the reason why this node is not a member; '' for a member."""
     if node["status"] != "joined":
         return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
 
 
-def _obstacles(node: Frame) -> str:
+def _obstacles(node: NodeFacts) -> str:
     return "; ".join(render.obstacle(node, code) for code in node["why"])
 
 
@@ -127,25 +128,25 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
 
 
-def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[str]:
+def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[str]:
     """Yield lines that explain where a VM would start if its node were lost now, and whether each other
     node can take the VM."""
     names = vm_text.names_of(nodes)
     here = vm_text.called(names, vm["node"])
     with session.reader(config) as daemon:
         try:
-            planned = daemon.request("plan", {"lose": [vm["node"]]})
+            planned = session.plan(daemon, lose=[vm["node"]])
         except RequestRefused as error:  # the ledger is not open
             yield error.why
             return
-        asked = daemon.request("vms", {"names": [vm["name"]], "explain": True})
+        asked = session.vms(daemon, names=[vm["name"]], explain=True)
     for each in planned["placements"]:
         if each["vm"] == vm["name"]:
             because = why_past.rule(each["reason"], each["joined"])
             yield f"without {here}, it would start on {vm_text.called(names, each['to'])}: {because}"
-    for each in planned["owed"]:
-        if each["vm"] == vm["name"]:
-            yield f"without {here}, no node could start it: {vm_text.refusals(each['refusals'])}"
+    for owed in planned["owed"]:
+        if owed["vm"] == vm["name"]:
+            yield f"without {here}, no node could start it: {vm_text.refusals(owed['refusals'])}"
     if not planned["quorate"]:
         yield f"but without {here} there would be no quorum, and nothing would start"
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
@@ -156,7 +157,7 @@ def _elsewhere(config: str | None, vm: Frame, nodes: list[Frame]) -> Iterator[st
         yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
 
 
-def _takes(candidate: Frame) -> str:
+def _takes(candidate: Candidate) -> str:
     if not candidate["obstacle"]:
         return f"can take it: {vm_text.memory(candidate['free_mib'])} are free"
     if candidate["obstacle"] == Obstacle.MEMORY.value:
@@ -164,7 +165,7 @@ def _takes(candidate: Frame) -> str:
     return f"cannot take it: {explained([(candidate['obstacle'], candidate['subject'], 0)])}"
 
 
-def _carries(node: Frame) -> str:
+def _carries(node: NodeFacts) -> str:
     carrier = node["carrier"]
     if carrier is None:
         return "gets no VMs: it has no hypervisor"
@@ -187,16 +188,16 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     else:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
     yield f"{name} {_carries(node)}"
-    carrier = node["carrier"] or {}
-    if maintenance := carrier.get("maintenance"):
+    carrier = node["carrier"]
+    if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
         yield f"{by}`corolistener maintenance {asked} off` ends it"
-    for need in carrier.get("lacks") or ():
+    for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
 
 
-def _proof(node: Frame, name: str) -> Iterator[str]:
+def _proof(node: NodeFacts, name: str) -> Iterator[str]:
     if node["proof"]:
         yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
     elif owed := node["owed"]:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from datetime import datetime
-from typing import Any
 
 from corolistener.cli.common import render, session, vm_text
 from corolistener.cli.common.history_text import last_words, when
@@ -11,6 +10,7 @@ from corolistener.effects.store.reader import Past, Row, Wanted
 from corolistener.effects.store.record import LAST_WORDS, epoch_of, storable
 from corolistener.effects.store.sharing import At, Newest
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.wire.answers.vms import Vm
 
 CAUSES = {
     "node-lost": "{} was lost",
@@ -79,7 +79,7 @@ def last_master(config: str | None, until: datetime | None, master: int | None) 
         yield f"previously, {former} was master; {vm_text.called(names, seen['node'])} saw the change at {when(seen['time'])}"
 
 
-def last_placement(config: str | None, until: datetime | None, vm: dict[str, Any]) -> Iterator[str]:
+def last_placement(config: str | None, until: datetime | None, vm: Vm) -> Iterator[str]:
     """Yield lines that describe the decision that placed a VM on its node.
 
     The decision is recorded only on the node that was master at that time.

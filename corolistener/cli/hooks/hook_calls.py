@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from corolistener.cli.common import render, session
+from corolistener.cli.common import outputs, render, session
 from corolistener.cli.common.parser import EX_USAGE, complain, nearest
 from corolistener.cli.hooks import vmmanager
 from corolistener.client import ClientError
@@ -16,6 +16,7 @@ from corolistener.core.model.config import NodeEntry
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import trust
 from corolistener.settings.schema import Settings, shipped_hook
+from corolistener.wire.answers.status import Status
 
 COPYING = ("follow", "rejoin")
 
@@ -73,8 +74,9 @@ def _list(args: argparse.Namespace) -> int:
     }
     problems = {name: _problem(hook.program) for name, hook in hooks.items()}
     if args.json:
-        found = [
-            {"name": name, "program": it.program, "verbs": it.verbs, "problem": problems[name]} for name, it in hooks.items()
+        found: list[outputs.Hook] = [
+            {"name": name, "program": it.program, "verbs": list(it.verbs), "problem": problems[name]}
+            for name, it in hooks.items()
         ]
         print(json.dumps(found, indent=2))
     else:
@@ -153,9 +155,10 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     status = _status(args)
     cluster, _ = Versions(settings.cluster.corosync_conf).load()
     nodes = {int(each.id): each for each in cluster.nodes}
-    me, master, ring = nodes.get(status.get("node", {}).get("id")), nodes.get(status.get("master", 0)), status.get("ring")
+    own, elected, ring, quorate = _standing(status)
+    me, master = nodes.get(own), nodes.get(elected)
     if verb in COPYING:
-        if not args.dry_run and (master in (None, me) or not status["quorate"]):
+        if not args.dry_run and (master in (None, me) or not quorate):
             raise RequestRefused(
                 "unsafe", f"`database {verb}` would stop a primary database: run it only on a slave that has quorum"
             )
@@ -169,19 +172,24 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
 
 
+def _standing(status: Status | None) -> tuple[int, int, str | None, bool]:
+    """Return the ids of this node and of the master (0 if unknown), the ring, and whether this node has quorum."""
+    return (status["node"]["id"], status["master"] or 0, status["ring"], status["quorate"]) if status else (0, 0, None, False)
+
+
 def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
     """Return the input values for a hook call that copies the database: the primary's address and this node's name."""
     primary = settings.facts()["cloud_ip"] or (master and master.address)
     return {"primary": primary, "node": me and (me.name or str(me.id))}
 
 
-def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: dict[str, Any]) -> str:
+def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: Status | None) -> str:
     """Return the addresses of the other members that replicate the database, separated by spaces."""
-    members = {each["id"] for each in status.get("nodes", ()) if each["status"] == "joined"}
+    members = {each["id"] for each in status["nodes"] if each["status"] == "joined"} if status else set()
     return " ".join(each.address for each in nodes if each.id in members and each != me and each.replication is not False)
 
 
-def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
+def _lost(args: argparse.Namespace, status: Status | None) -> dict[str, Any]:
     """Return the input of the `relocate` hook: the VMs that wait for a new node, and the nodes that accept VMs."""
     if not status:
         return {"vms": [], "nodes": []}
@@ -190,13 +198,13 @@ def _lost(args: argparse.Namespace, status: dict[str, Any]) -> dict[str, Any]:
     takers = {each["id"] for each in known["nodes"] if each["takes"]}
     lost = [vm for vm in known["vms"] if vm["why"] in vmmanager.WAITING]
     return {
-        "vms": [{key: vm[key] for key in ("name", "uuid", "memory_mib", "node")} for vm in lost],
+        "vms": [{"name": vm["name"], "uuid": vm["uuid"], "memory_mib": vm["memory_mib"], "node": vm["node"]} for vm in lost],
         "nodes": [{"id": it["id"], "name": it["name"], "address": it["ip"]} for it in status["nodes"] if it["id"] in takers],
     }
 
 
-def _status(args: argparse.Namespace) -> dict[str, Any]:
-    """Return the daemon's status. In a dry run, return {} if the daemon cannot be reached."""
+def _status(args: argparse.Namespace) -> Status | None:
+    """Return the daemon's status. In a dry run, return None if the daemon cannot be reached."""
     try:
         with session.reader(args.config) as daemon:
             return daemon.status()
@@ -204,4 +212,4 @@ def _status(args: argparse.Namespace) -> dict[str, Any]:
         if not args.dry_run:
             raise
         complain(f"{error}; input values that come from the daemon are left empty")
-        return {}
+        return None

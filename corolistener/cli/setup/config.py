@@ -10,11 +10,13 @@ import sys
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from corolistener.cli.common import render, session
+from corolistener.cli.common.outputs import ConfigVersion
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
+from corolistener.wire.answers.status import RolledBack
 
 if TYPE_CHECKING:
     from corolistener.effects.peer.pull import Pull, PullResult
@@ -134,9 +136,18 @@ def _log(args: argparse.Namespace) -> int:
     here = Versions(session.load(args.config).cluster.corosync_conf)
     versions, undone = _listed(here), _rolled_back(args, here)
     if args.json:
-        keys = ("version", "sha256", "path", "modified", "current", "rolled_back")
-        rows = [(v.id.version, v.id.sha256, str(v.path), v.modified, v.current, undone.get(v.id.version)) for v in versions]
-        print(json.dumps([dict(zip(keys, row, strict=True)) for row in rows], indent=2))
+        rows = [
+            ConfigVersion(
+                version=v.id.version,
+                sha256=v.id.sha256,
+                path=str(v.path),
+                modified=v.modified,
+                current=v.current,
+                rolled_back=undone.get(v.id.version),
+            )
+            for v in versions
+        ]
+        print(json.dumps(rows, indent=2))
         return 0
     for version in versions:
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(version.modified))
@@ -147,17 +158,17 @@ def _log(args: argparse.Namespace) -> int:
     return 0
 
 
-def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, dict[str, Any]]:
+def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, RolledBack]:
     """Return the rollbacks of corosync.conf, keyed by the version that was rolled back.
 
     Completed rollbacks are read from disk. A rollback in progress is read from the daemon's status.
     """
-    found: dict[int, dict[str, Any]] = {
-        each.version: {"version": each.version, "to": each.to, "lost": each.lost, "ms_ago": each.ms_ago, "done": True}
+    found: dict[int, RolledBack] = {
+        each.version: {"version": each.version, "to": each.to, "lost": list(each.lost), "ms_ago": each.ms_ago, "done": True}
         for each in versions.undone()
     }
     with contextlib.suppress(CorolistenerError), session.reader(args.config) as daemon:
-        if told := daemon.status().get("rolled_back"):
+        if told := daemon.status()["rolled_back"]:
             found[told["version"]] = told
     return found
 

@@ -7,6 +7,7 @@ import argparse
 import codecs
 import json
 
+from corolistener.cli.common.outputs import Converted
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.run_directory import PATH
 from corolistener.coroconf.cman import convert
@@ -28,7 +29,8 @@ def run(args: argparse.Namespace) -> int:
     """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
     converted = convert(_read(args.file), args.file)
     if args.json:
-        print(json.dumps(converted._asdict(), indent=2))
+        shown = Converted(corosync=converted.corosync, settings=converted.settings, notes=list(converted.notes))
+        print(json.dumps(shown, indent=2))
     elif args.only:
         print(getattr(converted, args.only), end="")
         for note in converted.notes:

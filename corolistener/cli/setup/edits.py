@@ -10,16 +10,17 @@ from corolistener.cli.common import session, waiting
 from corolistener.confchange.apply import PUSHED
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
+from corolistener.wire.answers.changes import Changed
 
 AGAIN_S = 25.0
 """For how many seconds an edit is retried."""
 TAKEOVER = ("busy", "master-changed")
 """The codes of refusals that end when the new master has settled."""
 
-Send = Callable[[str | None, str, dict[str, Any]], dict[str, Any]]
+Send = Callable[[str | None, str, dict[str, Any]], Changed]
 
 
-def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> dict[str, Any]:
+def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> Changed:
     """Push the result of `edit`, which gets the current file. Return the daemon's answer.
 
     The master refuses a file that is based on an outdated version. The edit is then applied to the newer file. `edit` must be

@@ -9,7 +9,6 @@ import contextlib
 import socket
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
@@ -27,6 +26,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import addresses, rivals
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.wire.answers.status import Status
 
 PROXMOX = Path("/etc/pve/corosync.conf")
 """Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""
@@ -72,7 +72,7 @@ def look_for_rivals() -> None:
         complain(f"Pacemaker holds {address} and will keep it: {mend}")
 
 
-def arrived(status: dict[str, Any], others: bool) -> Seen:
+def arrived(status: Status, others: bool) -> Seen:
     """Report whether this node has joined.
 
     Joining is complete when this node is a member. If `others` is set, at least one other node must be a member too.
@@ -94,7 +94,7 @@ def _cluster(conf: Path) -> tuple[Facts, NodeId]:
     return facts, me
 
 
-def _status(args: argparse.Namespace) -> dict[str, Any] | None:
+def _status(args: argparse.Namespace) -> Status | None:
     """Return the status of the local daemon, or None if the daemon is not running."""
     with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
         return daemon.status()
@@ -163,7 +163,7 @@ def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
     return 0
 
 
-def _everywhere(status: dict[str, Any]) -> Seen:
+def _everywhere(status: Status) -> Seen:
     if absent := [str(node["id"]) for node in status["nodes"] if not node["member"]]:
         return Seen(f"corolistener does not run yet on node{'s' if len(absent) > 1 else ''} {', '.join(absent)}")
     if not status["quorate"] or status["master"] is None:

@@ -6,9 +6,8 @@ Without --remove, the node stays in the nodelist, and rejoins when corosync and 
 import argparse
 import contextlib
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from corolistener.cli.checks import ring
 from corolistener.cli.common import render, session, vm_text, waiting
@@ -24,6 +23,8 @@ from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import files, systemd
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.wire.answers.members import Left, Members
+from corolistener.wire.answers.status import Status
 
 
 def arguments(parser: Parser) -> None:
@@ -63,8 +64,8 @@ def run(args: argparse.Namespace) -> int:
         me = NodeId(status["node"]["id"])
         if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
-        unmanaged = [each["name"] for each in daemon.request("vms", {"most": 0})["unmanaged"] if each["node"] in (None, me)]
-        if args.remove and (warning := _narrow(daemon.request("nodes", {})["nodes"], me)):
+        unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
+        if args.remove and (warning := _narrow(daemon.request("nodes", {}), me)):
             complain(f"{warning} once node {me} is removed")
     if not steps.confirmed(args, _plan(args, found, me, unmanaged)):
         return 0 if args.dry_run else 1
@@ -80,7 +81,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def objection(daemon: Client, status: dict[str, Any]) -> str:
+def objection(daemon: Client, status: Status) -> str:
     """Return the reason why this node must not leave the cluster now, or "" if it may leave.
 
     Raises ClientError, RequestRefused.
@@ -92,7 +93,7 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
         return f"node {me} is the only node: to shut the cluster down, stop corolistener and corosync"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` on a quorate node"
-    planned = daemon.request("plan", {"lose": [me]})
+    planned = session.plan(daemon, lose=[me])
     if not planned["quorate"]:
         others = [each["id"] for each in status["nodes"] if each["id"] != me]
         mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
@@ -102,12 +103,12 @@ def objection(daemon: Client, status: dict[str, Any]) -> str:
     return ""
 
 
-def _narrow(nodes: Sequence[Mapping[str, Any]], me: NodeId) -> str:
+def _narrow(members: Members, me: NodeId) -> str:
     """Return a warning if the other nodes, and the quorum device, have no vote to spare. Otherwise return ""."""
-    rest = [each for each in nodes if each["id"] != me]
+    rest = [each for each in members["nodes"] if each["id"] != me]
     votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
     needed = votes // 2 + 1
-    return render.narrow({"votes": here, "needed": needed}) if votes > 1 and here <= needed else ""
+    return render.narrow(here, needed) if votes > 1 and here <= needed else ""
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
@@ -186,7 +187,7 @@ def _shut_down(args: argparse.Namespace) -> bool:
     ends = time.monotonic() + args.timeout
     with session.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
         try:
-            answer = daemon.request("leave", wanted, render.Progress())
+            answer: Left = daemon.request("leave", wanted, render.Progress())
         except ClientError:
             if time.monotonic() < ends:
                 raise

@@ -3,11 +3,14 @@
 import argparse
 import ipaddress
 import json
-from typing import Any
+from typing import Any, cast
 
 from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common.outputs import ListedNode
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.errors import CorolistenerError, RequestRefused
+from corolistener.wire.answers.changes import JoinToken
+from corolistener.wire.answers.vms import Carrier
 
 ACTIONS = ("list", "add", "edit", "remove")
 PRIORITY_MOST, NODEID_MOST = 2**31 - 1, 2**32 - 1
@@ -77,7 +80,8 @@ def _list(args: argparse.Namespace) -> int:
     cluster, _ = Versions(session.load(args.config).cluster.corosync_conf).load()
     listed = {int(node.id): {key: getattr(node, key) for key in LISTED} for node in cluster.nodes}
     carriers = _carriers(args.config)
-    nodes = [{**dict.fromkeys(LISTED), **carriers.get(node, {}), **listed.get(node, {})} for node in {**listed, **carriers}]
+    merged = [{**dict.fromkeys(LISTED), **carriers.get(node, {}), **listed.get(node, {})} for node in {**listed, **carriers}]
+    nodes = cast(list[ListedNode], merged)
     if args.json:
         print(json.dumps(nodes, indent=2))
     else:
@@ -85,7 +89,7 @@ def _list(args: argparse.Namespace) -> int:
     return 0
 
 
-def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
+def _carriers(config: str | None) -> dict[int, Carrier]:
     """Return each node's VM capacity and whether it accepts VMs, by node id; {} if the daemon does not answer.
 
     The result includes nodes that were removed from the nodelist but may still have VMs.
@@ -93,13 +97,13 @@ def _carriers(config: str | None) -> dict[int, dict[str, Any]]:
     try:
         with session.reader(config) as daemon:
             session.tell_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
-            return {each["id"]: each for each in daemon.request("vms", {"most": 0})["nodes"]}
+            return {each["id"]: each for each in session.summary(daemon)["nodes"]}
     except CorolistenerError as error:
         complain(f"{error}; showing only the data from corosync.conf")
         return {}
 
 
-def _row(node: dict[str, Any]) -> tuple[str, ...]:
+def _row(node: ListedNode) -> tuple[str, ...]:
     priority = "-" if node["priority"] is None else str(node["priority"])
     replication = {True: "on", False: "off", None: "-"}[node["replication"]]
     facts = (str(node["id"]), node["name"] or "-", node["address"] or "-", priority, replication)
@@ -124,7 +128,7 @@ def _add(args: argparse.Namespace) -> int:
     if new := [each for each in addresses if each not in waiting]:
         which = {"address": new[0]} if len(new) == 1 else {"addresses": new}
         answer = session.change(args.config, "node-add", {**which, **given})
-        waiting |= dict(zip(new, answer.get("ids") or [answer.get("id")], strict=True))
+        waiting |= dict(zip(new, answer.get("ids") or [answer.get("id", 0)], strict=True))
     _tell_next(args, [(waiting[each], each) for each in addresses])
     return 0
 
@@ -157,7 +161,7 @@ def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
     what = f"node {nodes[0][0]} is" if len(nodes) == 1 else f"nodes {vm_text.enumerated([str(node) for node, _ in nodes])} are"
     print(f"{what} in the nodelist. On {'the' if len(nodes) == 1 else 'each'} new machine, as root:")
     try:
-        answers = [session.request(args.config, "join-token", {}) for _ in nodes]
+        answers: list[JoinToken] = [session.request(args.config, "join-token", {}) for _ in nodes]
     except RequestRefused as error:
         complain(f"no token: {error}; copy the key to the new machine first")
         print("  corolistener config pull --from ADDRESS-OF-A-MEMBER")

@@ -30,6 +30,8 @@ from corolistener.host.corosync_conf import Versions
 from corolistener.host.undo import restorer
 from corolistener.settings import schema as settings_module
 from corolistener.settings.schema import PATH, Settings, shipped
+from corolistener.wire.answers.changes import JoinToken
+from corolistener.wire.answers.status import Status
 
 PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",
@@ -291,7 +293,7 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
     - `hopeless`: a function that returns a reason to give up, or "" to keep waiting.
     """
 
-    def judge(status: dict[str, Any]) -> Seen:
+    def judge(status: Status) -> Seen:
         seen = judged(status, cluster, me, others)
         if seen.status is not None:
             return seen
@@ -320,7 +322,7 @@ def corosync_conf(args: argparse.Namespace) -> Document:
     return parse(Versions(conf).read(), conf)
 
 
-def until(args: argparse.Namespace, judge: Callable[[dict[str, Any]], Seen], hint: str) -> int:
+def until(args: argparse.Namespace, judge: Callable[[Status], Seen], hint: str) -> int:
     """Poll the daemon's status until `judge` returns an exit status, and return that value.
 
     The daemon does not need to be running yet.
@@ -328,7 +330,7 @@ def until(args: argparse.Namespace, judge: Callable[[dict[str, Any]], Seen], hin
     return waiting.until(args.timeout, lambda: _look(args.config, judge), hint)
 
 
-def _look(config: str | None, judge: Callable[[dict[str, Any]], Seen]) -> Seen:
+def _look(config: str | None, judge: Callable[[Status], Seen]) -> Seen:
     try:
         with session.reader(config) as daemon:
             return judge(daemon.status())
@@ -345,7 +347,7 @@ def _by_hand(first: str) -> str:
 
 def tell_join(args: argparse.Namespace) -> None:
     """Print the `join` command to run on the other nodes, and a new join token. Raises ClientError, RequestRefused."""
-    answer = session.request(args.config, "join-token", {"adds": JOINING})
+    answer: JoinToken = session.request(args.config, "join-token", {"adds": JOINING})
     open_ports = ports.table(settings(args), corosync_conf(args))
     print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
     print("On each other node, as root:")
@@ -353,7 +355,7 @@ def tell_join(args: argparse.Namespace) -> None:
     print(f"It asks for this token, which up to {JOINING} nodes may use within an hour: {answer['token']}", flush=True)
 
 
-def judged(status: dict[str, Any], cluster: str, me: int, others: bool) -> Seen:
+def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
     """Return this node's startup progress, derived from the daemon's status."""
     if (status["cluster"], status["node"]["id"]) != (cluster, me):
         return Seen(f"corosync and corolistener still run with an earlier corosync.conf{_by_hand('restart corosync')}")

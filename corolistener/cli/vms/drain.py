@@ -24,7 +24,7 @@ def run(args: argparse.Namespace) -> int:
     with session.reader(args.config) as daemon:
         if args.dry_run:
             session.tell_panic(daemon.status())
-            planned = daemon.request("plan", {"drain": node})
+            planned = session.plan(daemon, drain=node)
             print("\n".join(vm_text.plan(planned, names, f"if {name} were drained")))
             return 1 if planned["owed"] or planned["frozen"] else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])

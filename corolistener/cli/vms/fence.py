@@ -8,6 +8,7 @@ from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.ids import NodeId
+from corolistener.wire.answers.changes import Confirmed
 
 
 def arguments(parser: Parser) -> None:
@@ -36,12 +37,12 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _confirm(args: argparse.Namespace, node: int) -> int:
-    answer = session.request(args.config, "fence-confirm", {"node": node})
+    answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:
         print(f"node {node} is confirmed to run no VMs")
     else:
         print(f"confirmation for node {node} accepted; it takes effect once a quorum with a master has stored it")
-        if answer.get("wait_ms"):
+        if answer["wait_ms"]:
             print(f"the node was seen recently, so the confirmation is delayed by {render.duration(answer['wait_ms'])}")
     return 0
 

@@ -25,7 +25,7 @@ def run(args: argparse.Namespace) -> int:
     session.request(args.config, "maintenance", {"node": node, "on": on, "drain": False})
 
     def look(daemon: Client) -> Seen:
-        carriers = daemon.request("vms", {"most": 0})["nodes"]
+        carriers = session.summary(daemon)["nodes"]
         so = any(each["id"] == node and each["maintenance"] is not None for each in carriers) == on
         done = f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again"
         return Seen(done, 0) if so else Seen(f"{name}: maintenance {args.state} is pending")

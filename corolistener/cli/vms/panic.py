@@ -4,6 +4,7 @@ import argparse
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.changes import Committed
 
 
 def arguments(parser: Parser) -> None:
@@ -15,7 +16,7 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Put the cluster into panic mode and return 0. Raises RequestRefused if it is already in panic mode."""
-    answer = session.request(args.config, "panic", {"reason": args.reason})
+    answer: Committed = session.request(args.config, "panic", {"reason": args.reason})
     later = "panic requested; it begins once a quorum with a master has stored the request"
     print("panic mode is on: `corolistener recover` ends it" if answer["in_force"] else later)
     return 0

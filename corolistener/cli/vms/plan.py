@@ -19,7 +19,7 @@ def run(args: argparse.Namespace) -> int:
     names = session.node_names(args.config)
     with session.reader(args.config) as daemon:
         session.tell_panic(daemon.status())
-        planned = daemon.request("plan", {"lose": lost})
+        planned = session.plan(daemon, lose=lost)
     if args.json:
         print(json.dumps(planned, indent=2))
     else:

@@ -2,13 +2,12 @@
 daemon."""
 
 from collections import Counter
-from typing import Any
 
 from corolistener.cli.common import session, vm_text
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
+from corolistener.wire.answers import vms as answers
 
-Frame = dict[str, Any]
 MOVES_MOST = 2
 """`drain` stops waiting for a VM after this number of failed moves."""
 SURE = 8
@@ -25,7 +24,7 @@ UNBEGUN = 40
 class Vm:
     """Watches one VM. `before` is the VM's state before the request."""
 
-    def __init__(self, before: Frame, names: dict[int, str]) -> None:
+    def __init__(self, before: answers.Vm, names: dict[int, str]) -> None:
         self.before, self.names, self.name = before, names, before["name"]
         self.given_up = 0
 
@@ -35,11 +34,11 @@ class Vm:
             return Seen(f"{self.name} is not managed any more", 1)
         return self.judge(vm) or Seen(vm_text.standing(vm, self.names))
 
-    def judge(self, vm: Frame) -> Seen | None:
+    def judge(self, vm: answers.Vm) -> Seen | None:
         """Return the result if the operation has ended, else None."""
         raise NotImplementedError
 
-    def hopeless(self, vm: Frame) -> Seen | None:
+    def hopeless(self, vm: answers.Vm) -> Seen | None:
         """Return a failure result if the VM is not going to run, else None.
 
         That is the case if the VM is frozen, or if its node has stopped trying to start it. Start attempts from before our
@@ -52,14 +51,14 @@ class Vm:
             return Seen(vm_text.standing(vm, self.names), 1)
         return None
 
-    def runs(self, vm: Frame, status: int = 0) -> Seen:
+    def runs(self, vm: answers.Vm, status: int = 0) -> Seen:
         return Seen(f"{self.name} runs on {vm_text.called(self.names, vm['node'])}", status)
 
 
 class Starting(Vm):
     """Waits until the VM runs."""
 
-    def judge(self, vm: Frame) -> Seen | None:
+    def judge(self, vm: answers.Vm) -> Seen | None:
         if vm["on"] and vm["to"] is None and vm["state"] == "running":
             return self.runs(vm)
         return self.hopeless(vm)
@@ -68,7 +67,7 @@ class Starting(Vm):
 class Stopping(Vm):
     """Waits until the VM is marked as off and no node has an instance of it."""
 
-    def judge(self, vm: Frame) -> Seen | None:
+    def judge(self, vm: answers.Vm) -> Seen | None:
         if not vm["on"] and not vm["instances"]:
             return Seen(f"{self.name} is off", 0)
         return None
@@ -77,11 +76,11 @@ class Stopping(Vm):
 class Moving(Vm):
     """Waits until the VM runs on the other node, or the move has failed."""
 
-    def __init__(self, before: Frame, names: dict[int, str], target: int) -> None:
+    def __init__(self, before: answers.Vm, names: dict[int, str], target: int) -> None:
         super().__init__(before, names)
         self.target, self.begun, self.looks, self.stuck = target, False, 0, ""
 
-    def judge(self, vm: Frame) -> Seen | None:
+    def judge(self, vm: answers.Vm) -> Seen | None:
         self.looks += 1
         self.stuck = next((each["stuck"] for each in vm["instances"] if each["stuck"]), self.stuck)
         if vm["to"] is not None:
@@ -123,7 +122,7 @@ class Draining:
             return Seen(f"{self.name} is in maintenance, and no VM runs there{rest}", 0)
         return self._progress(daemon, left)
 
-    def _progress(self, daemon: Client, left: list[dict[str, Any]]) -> Seen:
+    def _progress(self, daemon: Client, left: list[answers.Vm]) -> Seen:
         """Report which VMs are moving and which are blocked. Give up if all VMs are blocked in `SURE` consecutive polls."""
         line = f"{len(left)} of {vm_text.count(max(self.total, len(left)))} left on {self.name}"
         moving = [f"{vm['name']} to {vm_text.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
@@ -137,7 +136,7 @@ class Draining:
         line += "".join(f"; {name}: {why}" for name, why in [*(failed | stays).items()][:OBSTACLES_MOST])
         return Seen(f"{line}; the cluster will retry", 1) if self.stuck >= SURE else Seen(line)
 
-    def _failures(self, left: list[dict[str, Any]]) -> dict[str, str]:
+    def _failures(self, left: list[answers.Vm]) -> dict[str, str]:
         """Count newly started moves, and return the last error of each remaining VM, by name.
 
         The errors are cached here, because a node stops reporting an error when the move ends.
@@ -151,6 +150,6 @@ class Draining:
 
     def _stays(self, daemon: Client) -> dict[str, str]:
         """Return {VM name: reason} for the VMs that cannot leave the node in the cluster's current state."""
-        planned = daemon.request("plan", {"drain": self.node})
+        planned = session.plan(daemon, drain=self.node)
         why = {each["vm"]: vm_text.refusals(each["refusals"]) for each in planned["owed"]}
         return why | {each["vm"]: f"frozen: it {each['why']}" for each in planned["frozen"]}

@@ -4,6 +4,7 @@ import argparse
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.wire.answers.changes import Committed
 
 
 def arguments(parser: Parser) -> None:
@@ -21,10 +22,10 @@ def run(args: argparse.Namespace) -> int:
     Raises RequestRefused if the cluster is not in panic mode or, with --ledger, is not waiting for those nodes.
     """
     if args.ledger:
-        answer = session.request(args.config, "open-ledger", {})
-        print("the ledger is open" if answer["in_force"] else "the ledger will open once a majority has stored the request")
+        opened: Committed = session.request(args.config, "open-ledger", {})
+        print("the ledger is open" if opened["in_force"] else "the ledger will open once a majority has stored the request")
         return 0
-    answer = session.request(args.config, "recover", {})
+    answer: Committed = session.request(args.config, "recover", {})
     later = "recovery requested; the panic ends once a quorum with a master has stored the request"
     print("the panic is over" if answer["in_force"] else later)
     return 0

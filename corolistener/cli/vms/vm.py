@@ -10,6 +10,7 @@ from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.cli.vms import progress
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
+from corolistener.wire.answers.vms import Accepted, Vm, VmList
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
@@ -95,9 +96,9 @@ def _list(args: argparse.Namespace) -> int:
     if which:
         answer["unmanaged"] = []
     if args.json:
-        print(json.dumps({key: answer[key] for key in ("vms", "nodes", "unmanaged")}, indent=2))
+        print(json.dumps(VmList(vms=answer["vms"], nodes=answer["nodes"], unmanaged=answer["unmanaged"]), indent=2))
     elif args.names:
-        print("".join(f"{each['name']}\n" for each in (*answer["vms"], *answer["unmanaged"])), end="")
+        print("".join(f"{each['name']}\n" for each in answer["vms"] + answer["unmanaged"]), end="")
     else:
         print("\n".join(vm_text.table(answer)))
     return 0
@@ -112,7 +113,7 @@ def _show(args: argparse.Namespace) -> int:
     return 0
 
 
-def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
+def _found(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
     """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
     found = session.vm(args.config, args.name)
     return found, session.node_names(args.config)
@@ -121,7 +122,8 @@ def _found(args: argparse.Namespace) -> tuple[dict[str, Any], dict[int, str]]:
 def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
     """Send a request about the VM to the daemon. Return the node id from the answer, or 0 if the answer names no node.
     Raises RequestRefused."""
-    return int(session.request(args.config, verb, {"vm": args.name, **wanted})["node"] or 0)
+    answer: Accepted = session.request(args.config, verb, {"vm": args.name, **wanted})
+    return answer["node"] or 0
 
 
 def _hint(args: argparse.Namespace) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, Protocol
 
 from corolistener.daemon.control.time_slices import Turns
-from corolistener.wire.control.frames import CLIENT_MOST, MOST, json_of
+from corolistener.wire.control.frames import CLIENT_MOST, MOST
 
 Frame = dict[str, Any]
 MIB = 1 << 20
@@ -47,8 +47,6 @@ NOTE_S = 10.0
 """Minimum seconds between two log lines with the same code, for each class of clients. Suppressed lines are counted, and the
 next line shows the count."""
 SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
-SHARED = ("status", "vms", "plan")
-"""The request types whose answers are cached for SNAPSHOT_S seconds and shared between all unprivileged clients."""
 
 
 class Client(Protocol):
@@ -151,15 +149,14 @@ class Snapshots:
     def __init__(self) -> None:
         self._kept: dict[tuple[str, str], tuple[float, bytes]] = {}
 
-    async def answer(self, verb: str, args: Frame, make: Callable[[], Awaitable[Frame]]) -> bytes:
-        """Return the result of `make` as JSON, from the cache if possible. Exceptions from `make` reach the caller."""
+    async def answer(self, verb: str, args: Frame, make: Callable[[], Awaitable[bytes]]) -> bytes:
+        """Return the result of `make`, from the cache if possible. Exceptions from `make` reach the caller."""
         key, now = (verb, json.dumps(args, sort_keys=True)), time.monotonic()
         self._kept = {each: kept for each, kept in self._kept.items() if now < kept[0] + SNAPSHOT_S}
         if key in self._kept:
             return self._kept[key][1]
-        text = json_of(await make())
-        if verb in SHARED:
-            while len(self._kept) >= SNAPSHOTS_MOST:
-                del self._kept[next(iter(self._kept))]
-            self._kept[key] = now, text
+        text = await make()
+        while len(self._kept) >= SNAPSHOTS_MOST:
+            del self._kept[next(iter(self._kept))]
+        self._kept[key] = now, text
         return text

@@ -1,7 +1,7 @@
 """The server for the two control sockets in the run directory. It enforces permissions and limits.
 
-The server makes no decisions. Each request goes to the module that has registered the request's verb, or to the `Handler` if no
-module has registered that verb. A misbehaving client can break only its own connection.
+The server makes no decisions. Each request goes to the handler of its verb (daemon/control/verbs). A misbehaving client can
+break only its own connection.
 """
 
 import asyncio
@@ -16,17 +16,14 @@ import struct
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Protocol
 
 from corolistener.daemon.control.budgets import ADMINS, PROGRAMS, READERS, Budget, Snapshots
 from corolistener.daemon.control.connection import Connection
 from corolistener.daemon.control.sessions import Peer, Request, Sessions
+from corolistener.daemon.control.verbs import VERBS
 from corolistener.errors import ConfigError, EffectError, RequestRefused
-from corolistener.wire import listing
 from corolistener.wire.control.arguments import check, shown
-from corolistener.wire.control.frames import ADMIN, CLIENT, CLIENT_ONLY, VERBS, encode, json_of
-
-Frame = dict[str, Any]
+from corolistener.wire.control.frames import ADMIN, CLIENT, encode, json_of
 
 BACKLOG = 128
 ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
@@ -40,8 +37,6 @@ OWN_DESCRIPTORS = 1024
 """The lowest file descriptor number for connections to the client socket. Lower numbers are reserved for the daemon. This
 prevents clients from using up the descriptors that are needed to write the ledger. The reservation also leaves low numbers for
 libraries that use select()."""
-NOT_LOGGED = ("quorum-device", "quorum-device-poll")
-"""Admin requests that are not logged, because a program repeats them every few seconds."""
 FULL = encode({"id": None, "error": {"code": "full", "text": "too many connections; `corolistener services` lists them"}})
 PEERCRED = struct.Struct("iII")
 PRIVATE = ".control"
@@ -49,35 +44,18 @@ PRIVATE = ".control"
 into place. So no client can connect before the permissions are set."""
 
 
-class Handler(Protocol):
-    """Answers the requests of clients.
-
-    - `request` handles each permitted request that has no registered handler and is not a status request. The method rejects a
-      request by raising CorolistenerError. The method is cancelled when the client disconnects.
-    - `note` writes to the log.
-    """
-
-    def status(self) -> dict[str, Any]: ...
-
-    async def request(
-        self, verb: str, args: dict[str, Any], progress: Callable[[dict[str, Any]], None], peer: Peer
-    ) -> dict[str, Any]: ...
-
-    def note(self, code: str, fields: Mapping[str, str]) -> None: ...
-
-
 class ControlServer:
     """Serves the client socket and the admin socket from start() until close().
 
-    `group` is the Unix group that may use the client socket. If `group` is "", only root has access.
+    `group` is the Unix group that may use the client socket. If `group` is "", only root has access. `note` writes to the log.
     """
 
-    def __init__(self, run_dir: str, group: str, handler: Handler) -> None:
+    def __init__(self, run_dir: str, group: str, note: Callable[[str, Mapping[str, str]], None]) -> None:
         """Raises ConfigError if the Unix group `group` does not exist."""
-        self._directory, self._gid, self.handler = Path(run_dir), group_id(group), handler
+        self._directory, self._gid, self._note = Path(run_dir), group_id(group), note
         self._listeners: list[asyncio.Task[None]] = []
         self._made: dict[Path, tuple[int, int]] = {}
-        self.budgets = {limits: Budget(limits, handler.note) for limits in (ADMINS, PROGRAMS, READERS)}
+        self.budgets = {limits: Budget(limits, note) for limits in (ADMINS, PROGRAMS, READERS)}
         self._snapshots = Snapshots()
         self._first_descriptor = min(OWN_DESCRIPTORS, _allow_descriptors() // 2)
         self.sessions = Sessions()
@@ -112,7 +90,7 @@ class ControlServer:
                     began = time.thread_time()
                     self._admit(ours, name)
                 except OSError as error:
-                    self.handler.note("control-full", {"why": error.strerror or str(error)})
+                    self._note("control-full", {"why": error.strerror or str(error)})
                     await asyncio.sleep(ACCEPT_FAILED_S)
                 else:
                     rest = max(ACCEPT_REST_S, (time.thread_time() - began) / READERS.share)
@@ -181,29 +159,23 @@ class ControlServer:
         await asyncio.sleep(0)
 
     async def _answer(self, request: Request) -> bytes:
-        """Handle a request and return the answer as JSON. Raises RequestRefused, or any exception from `Handler.request`."""
-        verb, peer = request.verb, request.session.peer
-        if verb not in VERBS:
-            raise RequestRefused("unknown-verb", f"this daemon does not know {shown(verb)}")
-        if VERBS[verb] == ADMIN and not peer.admin:
-            raise RequestRefused("not-permitted", f"{verb} requires root on the admin socket: use connect_admin()")
-        if verb in CLIENT_ONLY and peer.socket != CLIENT:
-            raise RequestRefused("not-permitted", f"{verb} requires the client socket: use connect()")
-        if peer.privileged:
-            return json_of(await self._carry_out(request))
-        return await self._snapshots.answer(verb, request.args, lambda: self._carry_out(request))
+        """Check a request, pass it to its handler, and return the answer as JSON. Raises what the handler raises."""
+        name, peer = request.verb, request.session.peer
+        if (handler := self.sessions.handlers.get(name)) is None:
+            raise RequestRefused("unknown-verb", f"this daemon does not know {shown(name)}")
+        verb = VERBS[name]
+        if verb.socket == ADMIN and not peer.admin:
+            raise RequestRefused("not-permitted", f"{name} requires root on the admin socket: use connect_admin()")
+        if verb.exclusive and peer.socket != CLIENT:
+            raise RequestRefused("not-permitted", f"{name} requires the client socket: use connect()")
+        check(name, request.args)
+        if verb.audited:
+            self._note("request", {"verb": name, "uid": str(peer.uid), "pid": str(peer.pid)})
 
-    async def _carry_out(self, request: Request) -> Frame:
-        verb, args, peer = request.verb, request.args, request.session.peer
-        if (answer := self.sessions.answers.get(verb)) is not None:
-            check(verb, args)
-            if VERBS[verb] == ADMIN and verb not in NOT_LOGGED:
-                self.handler.note("request", {"verb": verb, "uid": str(peer.uid), "pid": str(peer.pid)})
-            return await answer(request)
-        if verb != "status":
-            return await self.handler.request(verb, args, request.progress, peer)
-        status = self.handler.status()
-        return listing.answer(status) if args.get("table") is True else status
+        async def answer() -> bytes:
+            return json_of(await handler(request) or {})
+
+        return await (self._snapshots.answer(name, request.args, answer) if verb.cached and not peer.privileged else answer())
 
 
 def _allow_descriptors() -> int:

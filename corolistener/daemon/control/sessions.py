@@ -1,12 +1,15 @@
 """The sessions of local programs: their names, their subscriptions to events, and the modules that answer their requests."""
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple
 
+from corolistener.daemon.control.verbs import VERBS, verb
+from corolistener.wire.answers.programs import Program, Programs, Subscribed
 from corolistener.wire.control.arguments import yes_in
-from corolistener.wire.control.frames import ADMIN
+from corolistener.wire.control.frames import ADMIN, CLIENT
 from corolistener.wire.control.programs import name_in
 
 Frame = dict[str, Any]
@@ -62,25 +65,23 @@ class Request(NamedTuple):
     progress: Callable[[Frame], None]
 
 
-Answer = Callable[[Request], Awaitable[Frame]]
-"""A request handler: returns the answer or raises RequestRefused. The handler is cancelled when the client disconnects."""
-
-
 class Sessions:
     """All open sessions. Other modules append their callbacks to `on_subscribe`, `on_close` and `on_publish`."""
 
     def __init__(self) -> None:
-        self.answers: dict[str, Answer] = {"subscribe": self._subscribe, "services": self._services}
+        self.handlers: dict[str, Callable[[Request], Awaitable[Mapping[str, object] | None]]] = {}
         self.on_subscribe: list[Callable[[Session], None]] = []
         self.on_close: list[Callable[[Session], None]] = []
         self.on_publish: list[Callable[[Frame], None]] = []
         self.send: Callable[[Session, Frame], None] = lambda session, frame: None
         """The callback that handles a client's message to a port. Set by daemon/programs/ports."""
         self._open: dict[Session, None] = {}
+        self.serve(self)
 
-    def register(self, verb: str, answer: Answer) -> None:
-        """Register `answer` as the handler of a request type. wire/control/frames.VERBS defines the socket for each type."""
-        self.answers[verb] = answer
+    def serve(self, owner: object) -> None:
+        """Let `owner` handle the verbs that its methods have registered (daemon/control/verbs)."""
+        methods = vars(type(owner)).values()
+        self.handlers |= {name: partial(each.method, owner) for name, each in VERBS.items() if each.method in methods}
 
     def open(self, session: Session) -> None:
         """Add the session of a new connection."""
@@ -110,7 +111,10 @@ class Sessions:
         for callback in self.on_publish:
             callback(event)
 
-    async def _subscribe(self, request: Request) -> Frame:
+    @verb("subscribe", CLIENT, exclusive=True)
+    async def _subscribe(self, request: Request) -> Subscribed:
+        """Send the events to this session. Optional: `name` of the program, and `voter`: false if it does not vote on
+        shutdowns."""
         session, voter = request.session, yes_in(request.args, "voter", True)
         if "name" in request.args:
             session.name = name_in(request.args)
@@ -120,11 +124,13 @@ class Sessions:
                 callback(session)
         return {"voter": session.voter}
 
-    async def _services(self, request: Request) -> Frame:
+    @verb("services", CLIENT)
+    async def _services(self, request: Request) -> Programs:
+        """List the other sessions."""
         return {"services": [_described(each) for each in self._open if each is not request.session]}
 
 
-def _described(session: Session) -> Frame:
+def _described(session: Session) -> Program:
     return {
         "name": session.name,
         "pid": session.peer.pid,

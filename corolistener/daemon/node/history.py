@@ -14,9 +14,10 @@ from corolistener.effects.store.record import Limits, Moment, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
 from corolistener.engine.pump import Pump
-from corolistener.history.incident_tracker import Chronicle, Frame
+from corolistener.history.incident_tracker import Chronicle
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.wire.answers.status import Status
 
 CLOSE_S = 1.0
 """Seconds that a stopping daemon waits for pending disk writes. Short, because a restart must take less than restart_ms."""
@@ -44,7 +45,7 @@ class History:
         if self._recorder is not None:
             self._recorder.start()
 
-    async def follow(self, pump: Pump, status: Callable[[], Frame]) -> None:
+    async def follow(self, pump: Pump, status: Callable[[], Status]) -> None:
         """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
         chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
 

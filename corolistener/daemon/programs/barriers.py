@@ -6,10 +6,13 @@ from collections.abc import Collection
 from functools import partial
 
 from corolistener.core.status.outlook import Outlook
-from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.control.sessions import Request, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed, no_corosync
 from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
 from corolistener.errors import RequestRefused
+from corolistener.wire.answers.programs import NodeIds
+from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.programs import barrier_in
 from corolistener.wire.ports import Reached, Withdrawn
 
@@ -25,10 +28,12 @@ class Barriers:
         self._ring = ring
         self._tickets = itertools.count()
         self._waiting: dict[str, tuple[Reached, asyncio.Future[End]]] = {}
-        sessions.register("barrier", self._barrier)
+        sessions.serve(self)
         ring.on_outcome.append(self._happened)
 
-    async def _barrier(self, request: Request) -> Frame:
+    @verb("barrier", CLIENT)
+    async def _barrier(self, request: Request) -> NodeIds:
+        """Wait at the barrier `name`. Optional: `count` of nodes (default: all members), and `timeout_ms`."""
         name, count, limit_s = barrier_in(request.args)
         try:
             async with asyncio.timeout(limit_s):
@@ -37,7 +42,7 @@ class Barriers:
                     raise RequestRefused("address-in-use", f"another program of this node waits at barrier {name}")
                 if len(self._waiting) >= WAITING_MOST * (2 if request.session.peer.privileged else 1):
                     raise RequestRefused("busy", f"programs on this node already wait at {len(self._waiting)} barriers")
-                return {"nodes": await self._wait(Reached(name, next(self._tickets), count, () if count else members))}
+                return {"nodes": list(await self._wait(Reached(name, next(self._tickets), count, () if count else members)))}
         except TimeoutError:
             raise RequestRefused("timeout", f"not all nodes have reached barrier {name} in {limit_s:g} s") from None
 

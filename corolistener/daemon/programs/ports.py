@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import ENTRY_COST, Entry, PortRing, disallowed
 from corolistener.daemon.programs.port_table import Arrived, Outcome, PortChanged
 from corolistener.errors import RequestRefused
+from corolistener.wire.answers.programs import NodeIds
 from corolistener.wire.control.frames import CLIENT, RING_S
 from corolistener.wire.control.programs import message_of, name_in, port_in
 from corolistener.wire.ports import Messages
@@ -43,15 +45,14 @@ class Ports:
         self._owners: dict[int, Session] = {}
         self._streams: dict[Session, _Stream] = {}
         self._ahead: Counter[bool] = Counter()
-        sessions.register("bind", self._bind)
-        sessions.register("unbind", self._unbind)
-        sessions.register("listeners", self._listeners)
-        sessions.register("flush", self._flush)
+        sessions.serve(self)
         sessions.send = self._send
         sessions.on_close.append(self._closed)
         ring.on_outcome.append(self._happened)
 
-    async def _bind(self, request: Request) -> Frame:
+    @verb("bind", CLIENT, exclusive=True)
+    async def _bind(self, request: Request) -> None:
+        """Send the messages for `port` to this session. Optional: `name` of the program."""
         session, port = request.session, port_in(request.args)
         if "name" in request.args:
             session.name = name_in(request.args)
@@ -66,14 +67,14 @@ class Ports:
         except RequestRefused:
             self._release(session, {port})
             raise
-        return {}
 
-    async def _unbind(self, request: Request) -> Frame:
+    @verb("unbind", CLIENT, exclusive=True)
+    async def _unbind(self, request: Request) -> None:
+        """Stop listening on `port`."""
         port = port_in(request.args)
         if port not in request.session.ports:
             raise RequestRefused("not-bound", f"this session has not bound port {port}")
         await _in_time(self._release(request.session, {port}))
-        return {}
 
     def _closed(self, session: Session) -> None:
         self._streams.pop(session, None)
@@ -91,7 +92,9 @@ class Ports:
         self._ring.put(Entry(bytes(sorted(self._owners)), done.set_result))
         return done
 
-    async def _listeners(self, request: Request) -> Frame:
+    @verb("listeners", CLIENT)
+    async def _listeners(self, request: Request) -> NodeIds:
+        """List the members on which a program listens on `port`."""
         port = port_in(request.args)
         members = (await self._ring.known()).members
         return {"nodes": [node for node in members if self._ring.table.listens(node, port)]}
@@ -128,7 +131,9 @@ class Ports:
             session.paused = False
             session.wake()
 
-    async def _flush(self, request: Request) -> Frame:
+    @verb("flush", CLIENT)
+    async def _flush(self, request: Request) -> None:
+        """Wait until the ring has delivered this session's messages. Fails if a message was refused."""
         stream = self._streams.get(request.session, _Stream())
         taken = stream.taken
         try:
@@ -141,7 +146,6 @@ class Ports:
         refusal, stream.refusal = stream.refusal, None
         if refusal is not None:
             raise refusal
-        return {}
 
     def _happened(self, outcome: Outcome) -> None:
         if isinstance(outcome, PortChanged):

@@ -5,19 +5,22 @@ import select
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import TypeVar
 
 from corolistener.corosync import votequorum
 from corolistener.corosync.errors import Access, CsError, Exist, MessageError, TryAgain
 from corolistener.corosync.values import RingId
 from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
-from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.control.sessions import Request, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import started
+from corolistener.wire.answers.programs import Counted, OwnDevice
 from corolistener.wire.control.arguments import yes_in
-from corolistener.wire.control.programs import device_frame, device_in
+from corolistener.wire.control.programs import device_in
 
 CALL_S, AGAIN_S = 30.0, 0.02
-Call = Callable[[VoteQuorum], Frame]
+T = TypeVar("T")
 
 
 class QuorumDevice:
@@ -30,12 +33,9 @@ class QuorumDevice:
         self._free = asyncio.Lock()
         self._ring: RingId | None = None
         """The ring id at the last poll or registration. The program decides its next vote while this or a newer ring exists."""
-        sessions.register("quorum-device", lambda request: self._call(_described))
-        sessions.register("quorum-device-register", self._register)
-        sessions.register("quorum-device-poll", self._poll)
-        sessions.register("quorum-device-unregister", lambda request: self._call(_unregister))
+        sessions.serve(self)
 
-    async def _call(self, call: Call) -> Frame:
+    async def _call(self, call: Callable[[VoteQuorum], T]) -> T:
         """Run `call` in a thread, one call at a time.
 
         The lock is held until the thread ends, even after a timeout, so that threads do not pile up if corosync hangs.
@@ -52,10 +52,12 @@ class QuorumDevice:
             raise result
         return result
 
-    async def _register(self, request: Request) -> Frame:
+    @verb("quorum-device-register")
+    async def _register(self, request: Request) -> None:
+        """Register this node's quorum device as `name`. Optional: `votes`, which must match corosync.conf."""
         name, votes = device_in(request.args)
 
-        def register(handle: VoteQuorum) -> Frame:
+        def register(handle: VoteQuorum) -> None:
             info = handle.getinfo(0)
             if not info.qdevice_votes:
                 raise _not_configured()
@@ -69,14 +71,15 @@ class QuorumDevice:
             except Access:
                 raise _not_configured() from None
             self._ring = _nodelist(handle).ring
-            return {}
 
-        return await self._call(register)
+        await self._call(register)
 
-    async def _poll(self, request: Request) -> Frame:
+    @verb("quorum-device-poll", polled=True)
+    async def _poll(self, request: Request) -> Counted:
+        """Cast the device's votes if `alive` is true, else withhold them."""
         alive = yes_in(request.args, "alive")
 
-        def poll(handle: VoteQuorum) -> Frame:
+        def poll(handle: VoteQuorum) -> Counted:
             name = _name(handle)
             before, self._ring = self._ring, _nodelist(handle).ring
             # Ignore a vote that was decided before the ring changed: after a partition, such a vote could make both sides
@@ -91,8 +94,18 @@ class QuorumDevice:
 
         return await self._call(poll)
 
+    @verb("quorum-device-unregister")
+    async def _unregister(self, request: Request) -> None:
+        """Remove this node's quorum device."""
+        await self._call(lambda handle: handle.qdevice_unregister(_name(handle)))
 
-def _connected(call: Call) -> Frame | RequestRefused:
+    @verb("quorum-device", polled=True)
+    async def _device(self, request: Request) -> OwnDevice:
+        """Describe this node's quorum device."""
+        return await self._call(_described)
+
+
+def _connected(call: Callable[[VoteQuorum], T]) -> T | RequestRefused:
     """Run `call` on a new votequorum connection, and retry while corosync is busy.
 
     A RequestRefused is returned instead of raised: if the client has disconnected, no task is left to retrieve an exception.
@@ -131,17 +144,13 @@ def _name(handle: VoteQuorum) -> str:
     return info.qdevice_name
 
 
-def _unregister(handle: VoteQuorum) -> Frame:
-    handle.qdevice_unregister(_name(handle))
-    return {}
-
-
-def _described(handle: VoteQuorum) -> Frame:
+def _described(handle: VoteQuorum) -> OwnDevice:
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         return {"device": None}
     alive, voting = Flag.QDEVICE_ALIVE in info.flags, Flag.QDEVICE_CAST_VOTE in info.flags
-    return device_frame(info.qdevice_name, info.qdevice_votes, alive, voting, _nodelist(handle).nodes)
+    name, votes, members = info.qdevice_name, info.qdevice_votes, _nodelist(handle).nodes
+    return {"device": {"name": name, "votes": votes, "alive": alive, "voting": voting, "members": sorted(members)}}
 
 
 def _not_configured() -> RequestRefused:

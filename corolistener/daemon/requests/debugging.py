@@ -10,11 +10,13 @@ from corolistener.core.protocol.messages import Heartbeat
 from corolistener.corosync import cmap
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
 from corolistener.logs.levels import LEVELS, ROOMS
 from corolistener.wire import values
+from corolistener.wire.answers.changes import LogLevel
 from corolistener.wire.control.arguments import choice_in
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
@@ -31,10 +33,12 @@ class Debugging:
         self._levels = dict.fromkeys(ROOMS, logging.INFO)
         self._tracing: asyncio.Task[None] | None = None
         node.log.shows = lambda code, severity: severity >= self._levels["core" if code in OF_CORE else "daemon"]
-        sessions.register("debug", self._debug)
+        sessions.serve(self)
         sessions.on_publish.append(self._published)
 
-    async def _debug(self, request: Request) -> Frame:
+    @verb("debug")
+    async def _debug(self, request: Request) -> LogLevel:
+        """Set the log level of `room` (core, daemon or corosync) to `level` (debug, info, warning or error)."""
         room, level = choice_in(request.args, "room", list(ROOMS)), choice_in(request.args, "level", list(LEVELS))
         if room == "corosync":
             await detached(partial(_set_in_corosync, level))

@@ -2,15 +2,27 @@
 
 import asyncio
 import itertools
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
 
-from corolistener.core.model.edits import AddNode, AddNodes, Change
+from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade
-from corolistener.core.protocol.requests import Policy, PolicyRequest
-from corolistener.daemon.control.sessions import Peer
+from corolistener.core.protocol.requests import (
+    FenceRequest,
+    ForgetRequest,
+    MaintenanceRequest,
+    MoveRequest,
+    OperatorRequest,
+    Policy,
+    PolicyRequest,
+    StartRequest,
+    StopRequest,
+)
+from corolistener.coroconf.facts import VERSION_MAX
+from corolistener.daemon.control.sessions import Request
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
@@ -19,9 +31,13 @@ from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
+from corolistener.wire import listing
+from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared
+from corolistener.wire.answers.status import Status, Table
+from corolistener.wire.answers.vms import Accepted, MayStart, Plan, Vms
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, check, node_in, yes_in
-from corolistener.wire.control.frames import ADMIN, VERBS
+from corolistener.wire.control.arguments import Frame, node_in, yes_in
+from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import plan_frame, vms_frame
 
@@ -34,7 +50,7 @@ NUMBERS = ("version", "node", "members")
 
 
 class Operators:
-    """Answers operator requests, as the `Handler` of the control server.
+    """Handles the verbs about the status, VMs, the ledger and corosync.conf.
 
     - `pull`: the server for `config pull`, or None if this node does not run that server.
     - `prepared`: an event that is set by the `prepare-restart` request.
@@ -55,55 +71,34 @@ class Operators:
             newcomers = Newcomers(node, lambda change: self.change(change, lambda _: None))
             pull.admit, pull.dismiss = newcomers.admit, newcomers.dismiss
 
-    def status(self) -> Frame:
-        """Return the answer to a status request. cli/json_keys describes the keys of the answer."""
+    def status(self) -> Status:
+        """Return the answer to a status request."""
         node = self.node
         silent = self.guarded.silent if self.guarded is not None else None
         return status_frame(node.status(), now() - node.started_ms, node.config.cloud, node.unusable, silent)
 
-    def note(self, code: str, fields: Mapping[str, str]) -> None:
-        self.node.log.say(code, **fields)
+    # Questions
 
-    async def request(self, verb: str, args: Frame, progress: Progress, peer: Peer) -> Frame:
-        check(verb, args)
-        if VERBS.get(verb) == ADMIN:
-            self.note("request", {"verb": verb, "uid": str(peer.uid), "pid": str(peer.pid)})
-        match verb:
-            case "vms":
-                return vms_frame(self.node.core, args, self.unmanaged())
-            case "plan":
-                return plan_frame(self.node.core, args)
-            case "may-start":
-                return await self._may_start(*requests.start_in(args))
-            case _ if requests.is_request(verb):
-                return await self._request(verb, args, peer, progress)
-            case "fence-confirm" | "panic" | "recover" | "open-ledger":
-                return await self._change_ledger(verb, args, peer, progress)
-            case "prepare-restart":
-                self.prepared.set()
-                return {"restart_ms": self.node.config.timing.restart_ms}
-            case "journal-dump":
-                return {"path": self.node.save_journal("asked", secrets=yes_in(args, "secrets", False))}
-            case "join-token":
-                return self._join_token(requests.whole_in(args, "adds", NODES_MOST, 0))
-            case _:
-                return await self.change(requests.change_of(verb, args), progress)
+    @verb("status", CLIENT, cached=True)
+    async def _status(self, request: Request) -> Status | Table:
+        """Report the state of the cluster. With `table`: true, the answer is the text of `corolistener -l`."""
+        return listing.answer(self.status()) if request.args.get("table") is True else self.status()
 
-    async def _request(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
-        """Pass an operator request to the core.
+    @verb("vms", CLIENT, cached=True)
+    async def _vms(self, request: Request) -> Vms:
+        """List the VMs: all, or those in `names`, those on `node`, those with names `after` this one, at most `most` (500).
+        `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are empty unless `most` is 0."""
+        return vms_frame(self.node.core, request.args, self.unmanaged())
 
-        As an exception, a policy change for an unmanaged VM on this node is written directly to the hypervisor.
-        """
-        request = requests.request_of(verb, args, [entry.id for entry in self.node.status().nodes])
-        if isinstance(request, PolicyRequest) and (why := self.node.core.contradiction(request)):
-            raise RequestRefused("contradiction", why)
-        if isinstance(request, PolicyRequest) and self.edit is not None and request.name in dict(self.unmanaged()):
-            await self.edit(request.name, request.policy)
-            return {"node": self.node.config.me}
-        fields = await self._ask(lambda number: RequestMade(number, request, self._by(peer)), progress)
-        return {"node": int(fields["node"]) if "node" in fields else None}
+    @verb("plan", CLIENT, cached=True)
+    async def _plan(self, request: Request) -> Plan:
+        """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
+        return plan_frame(self.node.core, request.args)
 
-    async def _may_start(self, name: VmName, uuid: str, disks: tuple[str, ...]) -> Frame:
+    @verb("may-start", CLIENT)
+    async def _may_start(self, request: Request) -> MayStart:
+        """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`."""
+        name, uuid, disks = requests.start_in(request.args)
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.asked(name)
@@ -112,11 +107,141 @@ class Operators:
         why = "" if await until(self.node.stepped, lambda: not reason(), MAY_S) else reason()
         return {"may": not why, "why": why}
 
-    def _join_token(self, adds: int) -> Frame:
+    # VMs and their nodes (core/operators/vm_requests)
+
+    @verb("vm-start")
+    async def _start(self, request: Request) -> Accepted:
+        """Start `vm`. Optional: `node`, and `force`: true to start it without the data that only its node has."""
+        args = request.args
+        node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
+        return await self._order(request, StartRequest(requests.name_in(args), node, force))
+
+    @verb("vm-stop")
+    async def _stop(self, request: Request) -> Accepted:
+        """Shut `vm` down. Optional: `force`: true to stop it without a shutdown of the guest."""
+        return await self._order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
+
+    @verb("vm-move")
+    async def _move(self, request: Request) -> Accepted:
+        """Move `vm` to another node. Optional: the node `to`, and `live`: false to shut the VM down and start it there."""
+        args = request.args
+        to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
+        return await self._order(request, MoveRequest(requests.name_in(args), to, live))
+
+    @verb("vm-set")
+    async def _set(self, request: Request) -> Accepted:
+        """Change the policy of `vm`: `priority`, `order`, the groups `together` and `apart`, `nodes` (empty: any), `managed`.
+
+        The policy of an unmanaged VM on this node is written directly to the hypervisor.
+        """
+        nodelist = [entry.id for entry in self.node.status().nodes]
+        wanted = PolicyRequest(requests.name_in(request.args), requests.policy_in(request.args, nodelist))
+        if why := self.node.core.contradiction(wanted):
+            raise RequestRefused("contradiction", why)
+        if self.edit is not None and wanted.name in dict(self.unmanaged()):
+            await self.edit(wanted.name, wanted.policy)
+            return {"node": self.node.config.me}
+        return await self._order(request, wanted)
+
+    @verb("vm-forget")
+    async def _forget(self, request: Request) -> Accepted:
+        """Remove the record of `vm`, and free its name. Refused for a running VM that would be adopted again."""
+        return await self._order(request, ForgetRequest(requests.name_in(request.args)))
+
+    @verb("maintenance")
+    async def _maintenance(self, request: Request) -> Accepted:
+        """Begin the maintenance of `node` if `on` is true, else end it. Optional: `drain`: true to move its VMs off."""
+        args, on = request.args, yes_in(request.args, "on")
+        return await self._order(request, MaintenanceRequest(node_in(args, "node"), on, on and yes_in(args, "drain", False)))
+
+    @verb("fence")
+    async def _fence(self, request: Request) -> Accepted:
+        """Run the fence agents of the lost `node` now."""
+        return await self._order(request, FenceRequest(node_in(request.args, "node")))
+
+    async def _order(self, request: Request, order: OperatorRequest) -> Accepted:
+        fields = await self._ask(lambda number: RequestMade(number, order, self._by(request)), request.progress)
+        return {"node": int(fields["node"]) if "node" in fields else None}
+
+    # The ledger as a whole (core/operators/ledger_requests)
+
+    @verb("fence-confirm")
+    async def _confirm(self, request: Request) -> Confirmed:
+        """Confirm that the lost `node` runs nothing. Refused if the node is present."""
+        told = await self._ask(
+            partial(ConfirmAsked, node=node_in(request.args, "node"), by=self._by(request)), request.progress
+        )
+        return {"in_force": "pending" not in told, "wait_ms": int(told.get("wait_ms", 0))}
+
+    @verb("open-ledger")
+    async def _open_ledger(self, request: Request) -> Committed:
+        """Open the ledger with the data of the current members, even if committed changes may be missing."""
+        return await self._commit(request, partial(LedgerAsked, by=self._by(request)))
+
+    @verb("panic")
+    async def _panic(self, request: Request) -> Committed:
+        """Stop all decisions about VMs. `reason` is one line of text."""
+        return await self._commit(request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=_date()))
+
+    @verb("recover")
+    async def _recover(self, request: Request) -> Committed:
+        """End a panic."""
+        return await self._commit(request, partial(AlarmAsked, calm=True, reason="", at=_date()))
+
+    async def _commit(self, request: Request, asked: Callable[[int], Event]) -> Committed:
+        return {"in_force": "pending" not in await self._ask(asked, request.progress)}
+
+    # corosync.conf
+
+    @verb("config-push")
+    async def _push(self, request: Request) -> Changed:
+        """Replace corosync.conf on all nodes. `text` is the file in base64."""
+        return await self.change(requests.pushed_in(request.args), request.progress)
+
+    @verb("config-revert")
+    async def _revert(self, request: Request) -> Changed:
+        """Restore the content that corosync.conf had in `version`, on all nodes."""
+        return await self.change(RevertTo(requests.whole_in(request.args, "version", VERSION_MAX)), request.progress)
+
+    @verb("node-add")
+    async def _add(self, request: Request) -> Changed:
+        """Add the node with `address` to the nodelist. Optional: `id`, `name`, `priority`, `replication` (on or off). Or add at
+        most 16 `addresses`, all with the same `priority` and `replication`."""
+        return await self.change(requests.added_in(request.args), request.progress)
+
+    @verb("node-edit")
+    async def _edit(self, request: Request) -> Changed:
+        """Change the `name`, `priority` or `replication` of the node `id`."""
+        return await self.change(requests.edit_in(request.args), request.progress)
+
+    @verb("node-remove")
+    async def _remove(self, request: Request) -> Changed:
+        """Remove the node `id` from the nodelist."""
+        return await self.change(RemoveNode(requests.id_in(request.args)), request.progress)
+
+    # This daemon
+
+    @verb("prepare-restart")
+    async def _prepare(self, request: Request) -> Prepared:
+        """Treat the next stop of the daemon as a restart: the next process takes over everything."""
+        self.prepared.set()
+        return {"restart_ms": self.node.config.timing.restart_ms}
+
+    @verb("journal-dump")
+    async def _dump(self, request: Request) -> Dumped:
+        """Save the journal. Optional: `secrets`: true to keep the passwords in the definitions of VMs."""
+        return {"path": self.node.save_journal("asked", secrets=yes_in(request.args, "secrets", False))}
+
+    @verb("join-token")
+    async def _join_token(self, request: Request) -> JoinToken:
+        """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list."""
+        adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: make one with `corolistener config keygen`")
         entry = next((n for n in self.node.status().nodes if n.id == self.node.config.me), None)
         return {"token": self.pull.tokens.new(adds), "from": entry.address if entry is not None else ""}
+
+    # Asking the core
 
     async def _ask(self, asked: Callable[[int], Event], progress: Progress) -> dict[str, str]:
         """Send a request to the core under a new number, and return the fields of the answer. Raises RequestRefused."""
@@ -133,27 +258,15 @@ class Operators:
             raise RequestRefused(answer.code, fields.get("why", answer.code))
         return fields
 
-    async def _change_ledger(self, verb: str, args: Frame, peer: Peer, progress: Progress) -> Frame:
-        """Pass `fence-confirm`, `open-ledger`, `panic` or `recover` to the core (core/operators/ledger_requests)."""
-        by = self._by(peer)
-        if verb == "fence-confirm":
-            told = await self._ask(partial(ConfirmAsked, node=node_in(args, "node"), by=by), progress)
-            return {"in_force": "pending" not in told, "wait_ms": int(told.get("wait_ms", 0))}
-        if verb == "open-ledger":
-            told = await self._ask(partial(LedgerAsked, by=by), progress)
-        else:
-            calm, reason = verb == "recover", "" if verb == "recover" else requests.reason_in(args)
-            at = datetime.now(UTC).isoformat(timespec="seconds")
-            told = await self._ask(partial(AlarmAsked, calm=calm, reason=reason, at=at), progress)
-        return {"in_force": "pending" not in told}
+    def _by(self, request: Request) -> str:
+        return f"{_name(request.session.peer.uid)} at node {self.node.config.me}"
 
-    def _by(self, peer: Peer) -> str:
-        return f"{_name(peer.uid)} at node {self.node.config.me}"
-
-    async def change(self, change: Change, progress: Progress) -> Frame:
+    async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
         fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
-        done: Frame = {name: int(text) for name, text in fields.items()}
+        done: Changed = {"version": int(fields["version"])}
+        if "needed" in fields:
+            done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
         if self.node.core.files().on_probation:
             done["probation_ms"] = self.node.config.timing.rollback_ms
         status = self.node.status()
@@ -179,6 +292,10 @@ class Operators:
         fields: Frame = dict(answer.fields)
         fields["code"] = fields.pop("stage")
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
+
+
+def _date() -> str:
+    return datetime.now(UTC).isoformat(timespec="seconds")
 
 
 def _first(addresses: str) -> str:

@@ -13,7 +13,8 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.status import vote_plans
 from corolistener.corosync.errors import Busy, CsError
-from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.control.sessions import Request, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.requests.shutdown_vote import Ballot
 from corolistener.daemon.requests.votes import VoteRequests
@@ -21,7 +22,8 @@ from corolistener.daemon.ring import shutdown_tracker
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.host import systemd
 from corolistener.host.threads import detached
-from corolistener.wire.control.cman import Veto, leave_frame, leave_in
+from corolistener.wire.answers.members import Left, Veto
+from corolistener.wire.control.cman import leave_in
 
 VOTE_SHARE = 0.6
 """The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
@@ -43,7 +45,7 @@ class Shutdown:
         self.departing = False
         self._turn = asyncio.Lock()
         self._tasks = set[asyncio.Task[object]]()
-        sessions.register("leave", self._leave)
+        sessions.serve(self)
 
     def begun(self) -> bool:
         """Return whether a vote on a shutdown is in progress, or this node is leaving the cluster for any reason."""
@@ -67,7 +69,10 @@ class Shutdown:
 
     # The request `leave`
 
-    async def _leave(self, request: Request) -> Frame:
+    @verb("leave")
+    async def _leave(self, request: Request) -> Left:
+        """Take this node out of the ring. `removed`: lower the expected votes. `forced`: overrule vetoes. Optional: `drain`, to
+        move the VMs off, and `wait`: false to get the answer after the vote."""
         removed, forced, drain, wait = leave_in(request.args)
         if self.begun():
             raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
@@ -90,7 +95,7 @@ class Shutdown:
         ending = self._start(self._end_corosync(forced))
         if wait and (why := await asyncio.shield(ending)):
             raise RequestRefused("vetoed", str(why))
-        return leave_frame(overruled)
+        return {"overruled": overruled}
 
     async def _end_corosync(self, forced: bool) -> str:
         """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
@@ -157,7 +162,7 @@ class Shutdown:
         self._node.log.say("shutdown-asked", forced=forced, removed=removed)
         vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
         vetoes += self._own_veto(drain)  # check again: a VM may have moved to this node during the vote
-        who = "; ".join(map(str, vetoes))
+        who = "; ".join(f"{each['name'] or 'a program'} (pid {each['pid']}): {each['reason']}" for each in vetoes)
         if vetoes and not forced:
             raise RequestRefused("vetoed", f"the shutdown is refused by {who}; --force overrules that")
         self._node.log.say("shutdown-agreed", overruled=who or "none")
@@ -167,7 +172,7 @@ class Shutdown:
         names = self._node.core.vms_in_the_way(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
         reason = f"managed VMs are here ({shown}): run `corolistener drain {self._node.config.me}` first"
-        return [Veto("corolistener", os.getpid(), reason)] if names else []
+        return [Veto(name="corolistener", pid=os.getpid(), reason=reason)] if names else []
 
     def _cancel(self, why: str) -> str:
         self._node.log.say("shutdown-cancelled", why=why)

@@ -4,9 +4,13 @@ import asyncio
 import contextlib
 
 from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.cman import Veto, shutdown_reply_in
+from corolistener.wire.answers.members import Veto
+from corolistener.wire.answers.programs import Counted
+from corolistener.wire.control.cman import shutdown_reply_in
+from corolistener.wire.control.frames import CLIENT
 
 
 class Ballot:
@@ -20,7 +24,7 @@ class Ballot:
         self._awaited: list[Session] = []
         self._vetoes: list[Veto] = []
         self._news = asyncio.Event()
-        sessions.register("reply-shutdown", self._reply)
+        sessions.serve(self)
         sessions.on_subscribe.append(self._subscribed)
         sessions.on_close.append(self._answered)
 
@@ -37,7 +41,7 @@ class Ballot:
                         await self._news.wait()
                 return self._vetoes
             return self._vetoes + [
-                Veto(each.name, each.peer.pid, f"no answer within {timeout_ms} ms") for each in self._awaited
+                Veto(name=each.name, pid=each.peer.pid, reason=f"no answer within {timeout_ms} ms") for each in self._awaited
             ]
         finally:
             self._question, self._awaited = {}, []
@@ -56,13 +60,15 @@ class Ballot:
             self._awaited.remove(session)
             self._news.set()
 
-    async def _reply(self, request: Request) -> Frame:
+    @verb("reply-shutdown", CLIENT)
+    async def _reply(self, request: Request) -> Counted:
+        """Answer the event TRY_SHUTDOWN with `yes` (true or false) and a `reason`."""
         session = request.session
         yes, reason = shutdown_reply_in(request.args)
         if not session.voter:
             raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
         counted = session in self._awaited
         if counted and not yes:
-            self._vetoes.append(Veto(session.name, session.peer.pid, reason))
+            self._vetoes.append(Veto(name=session.name, pid=session.peer.pid, reason=reason))
         self._answered(session)
         return {"counted": counted}

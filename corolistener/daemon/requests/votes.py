@@ -12,11 +12,13 @@ from corolistener.coroconf.tree import parse
 from corolistener.corosync.cfg import MOST_REASON
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.sessions import Frame, Request, Sessions
+from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.waiting import until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
+from corolistener.wire.answers.changes import Changed
 from corolistener.wire.control.arguments import node_in, yes_in
 from corolistener.wire.control.cman import kill_reason_in, votes_in
 
@@ -29,15 +31,9 @@ Progress = Callable[[Frame], None]
 class VoteRequests:
     """Answers the requests about votes. The callback `change` changes corosync.conf on all nodes, or raises RequestRefused."""
 
-    def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Frame]]) -> None:
+    def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Changed]]) -> None:
         self._node, self._change = node, change
-        for verb, answer in {
-            "expected": self._expected,
-            "votes": self._votes,
-            "reload": self._reload,
-            "kill": self._kill,
-        }.items():
-            sessions.register(verb, answer)
+        sessions.serve(self)
 
     def changeable(self) -> Roster:
         """Return the list of nodes and their votes. Raises RequestRefused if the votes must not be changed now."""
@@ -45,12 +41,12 @@ class VoteRequests:
         vote_plans.check_changeable(roster)
         return roster
 
-    async def assign(self, wanted: vote_plans.Votes, progress: Progress) -> Frame:
+    async def assign(self, wanted: vote_plans.Votes, progress: Progress) -> Changed:
         """Set the nodes' votes to `wanted`, changing one vote per configuration transaction.
 
         Returns the answer to the last transaction. Raises RequestRefused.
         """
-        answer: Frame = {"version": self.changeable().config.version}
+        answer: Changed = {"version": self.changeable().config.version}
         for _ in vote_plans.steps(self.changeable(), wanted):
             roster, text = await self._in_force()
             # Plan again before each step, because nodes may have been lost meanwhile.
@@ -74,11 +70,15 @@ class VoteRequests:
             )
         return roster, text
 
-    async def _votes(self, request: Request) -> Frame:
+    @verb("votes")
+    async def _votes(self, request: Request) -> Changed:
+        """Set the `votes` of `node` (default: this node)."""
         node = node_in(request.args, "node", optional=True) or self._node.config.me
         return await self.assign({node: votes_in(request.args)}, request.progress)
 
-    async def _expected(self, request: Request) -> Frame:
+    @verb("expected")
+    async def _expected(self, request: Request) -> Changed:
+        """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
         votes = votes_in(request.args)
         answer = await self.assign(vote_plans.for_expected(self.changeable(), votes), request.progress)
         roster, text = await self._in_force()
@@ -91,7 +91,9 @@ class VoteRequests:
             await _corosync(partial(membership.set_expected, votes))
         return answer
 
-    async def _reload(self, request: Request) -> Frame:
+    @verb("reload")
+    async def _reload(self, request: Request) -> Changed:
+        """Distribute this node's corosync.conf, which must have a higher config_version."""
         file = self._node.config_file.versions
         cluster, text = await detached(file.load)
         if cluster.id.version <= (version := self._node.status().agreed.version):
@@ -99,7 +101,9 @@ class VoteRequests:
             raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
         return await self._change(PushText(text), request.progress)
 
-    async def _kill(self, request: Request) -> Frame:
+    @verb("kill")
+    async def _kill(self, request: Request) -> None:
+        """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
         node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
         vote_plans.check_kill(self._node.core.roster(), node, yes_in(request.args, "forced", False))
         ring = self._node.core.ring
@@ -109,7 +113,6 @@ class VoteRequests:
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
         if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
             raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")
-        return {}
 
 
 async def _corosync(call: Callable[[], None]) -> None:

@@ -1,24 +1,10 @@
-"""Parses the requests that change votes, kill a node or shut a node down (docs/cman.md), and builds the answer to `leave`.
+"""Parses the requests that change votes, kill a node or shut a node down (docs/cman.md).
 
 Each parser raises RequestRefused `bad-request` if an argument is invalid.
 """
 
-from collections.abc import Iterable
-from typing import NamedTuple
-
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.arguments import Frame, one_line, shown, yes_in
-
-
-class Veto(NamedTuple):
-    """A local program that voted against the shutdown of this node, or did not vote in time."""
-
-    name: str
-    pid: int
-    reason: str
-
-    def __str__(self) -> str:
-        return f"{self.name or 'a program'} (pid {self.pid}): {self.reason}"
 
 
 def votes_in(args: Frame) -> int:
@@ -42,11 +28,6 @@ def kill_reason_in(args: Frame, most: int) -> str:
 def leave_in(args: Frame) -> tuple[bool, bool, bool, bool]:
     """Return the arguments `removed`, `forced`, `drain` and `wait` of a `leave` request."""
     return yes_in(args, "removed"), yes_in(args, "forced"), yes_in(args, "drain", False), yes_in(args, "wait", True)
-
-
-def leave_frame(overruled: Iterable[Veto]) -> Frame:
-    """Return the answer to the `leave` request. The answer lists the vetoes that a forced shutdown has ignored."""
-    return {"overruled": [veto._asdict() for veto in overruled]}
 
 
 def shutdown_reply_in(args: Frame) -> tuple[bool, str]:

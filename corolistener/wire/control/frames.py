@@ -14,79 +14,11 @@ Answers to different ids may arrive in any order. A frame that is not a valid re
 frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
 after that error, because the start of the next frame is unknown.
 
-The table below lists verbs and their arguments. Nodes are given by id, groups by name. All verbs in this first table, except
-the last four, need the admin socket.
-
-- The config-* and node-* verbs are cluster-wide transactions. They send progress frames, and return {version, stored, of,
-  probation_ms}: the new config_version, how many of the members have stored it, and the period in which the loss of a node or
-  of quorum rolls the change back. If the cluster cannot lose another vote without losing quorum, they also return {votes,
-  needed}: the votes present, and the votes needed for quorum.
-- fence-confirm, panic and recover change the ledger. They return {in_force}: whether a majority has the change on disk.
-- The vm-* verbs and maintenance return {node} as soon as a node starts the work. `node` is the VM's current or target node, or
-  null. `vms` shows the progress.
-
-    config-push      text (base64 of the file)
-    config-revert    version
-    node-add         address, and optionally id, name, priority, replication ("on", "off"); returns id as well. Or addresses, at
-                     most 16, with one priority and replication for all of these nodes; returns their ids
-    node-edit        id, and the values to change: name, priority, replication
-    node-remove      id
-    fence-confirm   node: confirms that the lost node runs nothing; refused if the node is present
-    panic           reason: stops all decisions about VMs
-    recover         ends a panic
-    open-ledger     opens the ledger with the data of the current members, even if committed changes may be missing
-    vm-start        vm, and optionally node, and force: true starts the VM without the data that only its node has
-    vm-stop         vm, and force: true stops the VM without a guest shutdown
-    vm-move         vm, live (true, false), and optionally `to`
-    vm-set          vm, and the values to change: priority, order, together [groups], apart [groups], nodes [ids; empty: any],
-                    managed (true, false)
-    vm-forget       vm: removes the VM's record and frees its name; refused for a running VM that would be adopted again
-    maintenance     node, on (true, false), and drain: true to have its VMs moved off
-    fence           node: runs the fence agents of this lost node now
-    join-token       returns {token, from}: for `corolistener join FROM` on one node that is in the nodelist, or on `adds`
-                     nodes, at most 16, which are then added to it
-    prepare-restart  returns {restart_ms}: the next daemon process must start within this time, and takes over everything
-    journal-dump     takes {secrets}: whether to include passwords from VM definitions; returns {path}
-    may-start        vm (its name), and optionally uuid and disks [locations of its writable disks]. The libvirt hook asks
-                     whether the VM may start on this node now. Returns {may, why}: true or false, and a human-readable
-                     reason if false
-    plan             `lose` [nodes] or `drain` node: returns what the master would decide. Nothing changes.
-    vms              all VMs, or: `names` [vms], those on `node`, those with names `after` this one, at most `most` (500).
-                     Returns {vms, more, states, owed, nodes, unmanaged}. `more`: continue after this name; null at the end.
-                     `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are only filled if
-                     `most` is 0. With one name and `explain`: true, it returns {candidates} too: what blocks each node.
-    status           returns the status. With `table`: true it returns {table} instead: the text of `corolistener -l`, or null
-                     if the output needs more than the table
-
-The manual page corolistener-json(7) describes every key of the last three answers. It is generated from cli/json_keys. Keys are
+The manual page corolistener-json(7) lists the verbs with their sockets, arguments and answers. Nodes are given by id. Keys are
 stable, and newer versions may add keys. The client library completes the answers of an older daemon (wire/control/older).
 
-Verbs for membership (behaviour/cman.md). The first three are also allowed on the client socket:
-
-    info             returns the cluster's name, votes and flags
-    nodes            returns {nodes}
-    reply-shutdown   yes (true, false) and reason: a voter's answer to the event TRY_SHUTDOWN
-    expected         votes
-    votes            node, votes
-    kill             node, and optionally reason, and forced: proceed even if quorum would be lost
-    leave            removed, forced (true, false). Optional drain: VMs are moved off and do not block it; wait: false returns
-                     after the vote, not at the end. Returns {overruled}: each {name, pid, reason}
-    reload           distributes this node's corosync.conf
-    debug            room, level
-
-Services for programs (docs/client.md). An event is a frame without an id: {"event": "MASTER", "node": 2}.
-
-    subscribe        optionally name, and voter: false. Events follow. Returns {voter}
-    services         returns {services}: the other sessions, each {name, pid, uid, socket, ports, subscribed, voter}
-    bind             port, and optionally name. Messages follow: {"event": "MESSAGES", port, node, uid, data: [base64, ...]}
-    unbind           port
-    listeners        port; returns {nodes}
-    flush            returns when the ring has delivered the session's messages, or with the reason why one was refused
-    barrier          name, and optionally count and timeout_ms; returns {nodes}
-    quorum-device    admin, like the next three; returns {device}: null, or {name, votes, alive, voting, members}
-    quorum-device-register    name, and optionally votes
-    quorum-device-poll        alive (true, false); returns {counted}
-    quorum-device-unregister  takes nothing
+An event is a frame without an id: {"event": "MASTER", "node": 2}. docs/client.md lists the events. The messages for a bound
+port arrive as {"event": "MESSAGES", "port": PORT, "node": ID, "uid": UID, "data": [BASE64, ...]}.
 
 A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If the daemon refuses
 the message, the event SEND_REFUSED {code, reason} follows, and the session's messages are dropped until its next `flush`.
@@ -123,55 +55,6 @@ RUN_DIRECTORY = "/run/corolistener"
 CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
 
-VERBS = {
-    "status": CLIENT,
-    "vms": CLIENT,
-    "plan": CLIENT,
-    "may-start": CLIENT,
-    "subscribe": CLIENT,
-    "services": CLIENT,
-    "bind": CLIENT,
-    "unbind": CLIENT,
-    "listeners": CLIENT,
-    "flush": CLIENT,
-    "barrier": CLIENT,
-    "quorum-device": ADMIN,
-    "quorum-device-register": ADMIN,
-    "quorum-device-poll": ADMIN,
-    "quorum-device-unregister": ADMIN,
-    "config-push": ADMIN,
-    "config-revert": ADMIN,
-    "node-add": ADMIN,
-    "node-edit": ADMIN,
-    "node-remove": ADMIN,
-    "fence-confirm": ADMIN,
-    "open-ledger": ADMIN,
-    "panic": ADMIN,
-    "recover": ADMIN,
-    "vm-start": ADMIN,
-    "vm-stop": ADMIN,
-    "vm-move": ADMIN,
-    "vm-set": ADMIN,
-    "vm-forget": ADMIN,
-    "maintenance": ADMIN,
-    "fence": ADMIN,
-    "join-token": ADMIN,
-    "prepare-restart": ADMIN,
-    "journal-dump": ADMIN,
-    "info": CLIENT,
-    "nodes": CLIENT,
-    "reply-shutdown": CLIENT,
-    "expected": ADMIN,
-    "votes": ADMIN,
-    "kill": ADMIN,
-    "leave": ADMIN,
-    "reload": ADMIN,
-    "debug": ADMIN,
-}
-"""The socket that each verb needs. The admin socket also accepts all CLIENT verbs, except CLIENT_ONLY."""
-CLIENT_ONLY = ("subscribe", "bind", "unbind")
-"""Verbs for events and messages. These verbs are rejected on the admin socket, because that socket allows only a few
-connections and has no limit on the event loop time that they use."""
 PROGRESS = {
     "votes": ("node", "votes"),
     "leaving": (),

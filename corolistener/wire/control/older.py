@@ -1,64 +1,64 @@
 """Makes the daemon of an earlier release look like the present one to the client, as needed during each package upgrade.
 
-A key that is added to an answer needs an entry in ADDED. A key is never removed: if it is renamed, the daemon sends both names,
-and RENAMED lists them.
+A key that the daemon does not send gets the empty value of its type (wire/answers). A key is never removed: if it is
+renamed, the daemon sends both names, and RENAMED lists them.
 """
 
 from __future__ import annotations
 
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.frames import VERBS
+from corolistener.wire.answers.typed import keys_of
 
 TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
-    from typing import Any
+    from typing import Any, TypeVar
+
+    from corolistener.wire.answers.status import Status
 
     Frame = dict[str, Any]
+    T = TypeVar("T")
 
 RENAMED = {
     "status": (("ledger", "stable", "committed"),),
     "vms": (("vms", "copies", "instances"), ("vms.copies", "stray", "rogue")),
 }
 """For each verb: the path of an object in the answer, and the two names of one of its keys. A path passes through arrays."""
-ADDED: dict[str, dict[str, Frame]] = {
-    "status": {
-        "": {
-            **dict.fromkeys(("level", "foreign", "unusable", "hook", "rolled_back")),
-            **dict.fromkeys(("held_back_by", "differences", "missing_links"), ()),
-            "corosync_stopped": False,
-        },
-        "nodes": dict.fromkeys(("unable", "fences", "watchdog_ms")),
-        "address": {"appeared": ()},
-        "ledger": dict.fromkeys(("doubt", "waits", "owner")),
-        "owed": {"agent_waits_ms": 0},
-    },
-    "vms": {
-        "vms": {
-            **dict.fromkeys(("uuid", "pause", "unmanaged", "unkept", "agent_said", "bound", "advice"), ""),
-            "lacks": (),
-            "others": (),
-        },
-        "nodes": {"blocked": (), "lacks": None},
-        "unmanaged": {"node": None},
-    },
-    "fence-confirm": {"": {"wait_ms": 0}},
+TYPES = {
+    "status": "status.Status",
+    "vms": "vms.Vms",
+    "plan": "vms.Plan",
+    "info": "members.Info",
+    "nodes": "members.Members",
+    "services": "programs.Programs",
+    "fence-confirm": "changes.Confirmed",
 }
-"""For each verb and path: the keys that an older daemon does not send, with values that mean "nothing is known"."""
+"""The answers that are completed, with their types in wire/answers. A type is imported when it is first needed."""
 RESTART = "`systemctl restart corolistener` starts the installed version"
 
 
 def complete(verb: str, answer: Frame) -> Frame:
     """Add the keys that an older daemon has not sent to its answer, and return the answer."""
-    if "table" in answer:  # `status` with `table` has no other key
+    if verb not in TYPES or "table" in answer:  # `status` with `table` has no other key
         return answer
     for path, old, new in RENAMED.get(verb, ()):
         for each in _objects(answer, path):
             if (old in each) != (new in each):
                 each[old] = each[new] = each.get(new, each.get(old))
-    for path, keys in ADDED.get(verb, {}).items():
-        for each in _objects(answer, path):
-            each.update({key: [] if value == () else value for key, value in keys.items() if key not in each})
+    module, _, name = TYPES[verb].partition(".")
+    filled(getattr(__import__(f"corolistener.wire.answers.{module}", fromlist=[name]), name), answer)
     return answer
+
+
+def filled(kind: type[T], value: Any) -> T:
+    """Add the missing keys to an object of the type `kind`, and to the objects in it. Returns the object."""
+    for name, key in keys_of(kind).items():
+        if key.required and name not in value:
+            value[name] = None if key.nullable else key.kind()
+        if key.nested is not None and (inner := value.get(name)) is not None:
+            for each in inner if isinstance(inner, list) else [inner]:
+                filled(key.nested, each)
+    whole: T = value
+    return whole
 
 
 def _objects(answer: Frame, path: str) -> list[Frame]:
@@ -69,20 +69,22 @@ def _objects(answer: Frame, path: str) -> list[Frame]:
     return found
 
 
-def refusal(verb: str, code: str, text: str) -> RequestRefused:
-    """Return the error for a refused request. If only the daemon does not know the verb, the text names the cause."""
-    return _too_old(code, f"does not know {verb!r}") if code == "unknown-verb" and verb in VERBS else RequestRefused(code, text)
+def refusal(code: str, text: str) -> RequestRefused:
+    """Return the error for a refused request. If the daemon does not know the verb, the text names the likely cause."""
+    if code == "unknown-verb":
+        text = f"{text}; if the daemon is older than this command, {RESTART}"
+    return RequestRefused(code, text)
 
 
-def check(status: Frame, verb: str, args: Frame) -> None:
+def check(status: Status, verb: str, args: Frame) -> None:
     """Raise RequestRefused if the daemon with this status knows the verb, but would ignore or misread an argument."""
-    if status.get("protocol") != 1:
+    if status["protocol"] != 1:
         return
     if verb == "journal-dump" and not args.get("secrets"):
-        raise _too_old("bad-request", "can save a journal only with its passwords (--no-redact)")
+        raise _too_old("can save a journal only with its passwords (--no-redact)")
     if verb == "node-add" and ("addresses" in args or "," in args["address"]):
-        raise _too_old("bad-request", "can add only one node with one address at a time")
+        raise _too_old("can add only one node with one address at a time")
 
 
-def _too_old(code: str, why: str) -> RequestRefused:
-    return RequestRefused(code, f"the daemon is older than this command, and {why}; {RESTART}")
+def _too_old(why: str) -> RequestRefused:
+    return RequestRefused("bad-request", f"the daemon is older than this command, and {why}; {RESTART}")

@@ -1,6 +1,5 @@
 """Parses the requests of local programs for ports, barriers and the quorum device (docs/client.md)."""
 
-from collections.abc import Iterable
 from typing import Annotated
 
 import msgspec
@@ -55,8 +54,3 @@ def barrier_in(args: Frame) -> tuple[str, int, float | None]:
 def device_in(args: Frame) -> tuple[str, int | None]:
     """Return the name of the quorum device to register, and its votes if they are given. Raises RequestRefused."""
     return name_in(args), None if args.get("votes") is None else number_in(args, "votes", 1, 2**32 - 1)
-
-
-def device_frame(name: str, votes: int, alive: bool, voting: bool, members: Iterable[int]) -> Frame:
-    """Return the answer to the `quorum-device` request on a node that has a registered device."""
-    return {"device": {"name": name, "votes": votes, "alive": alive, "voting": voting, "members": sorted(members)}}

@@ -4,23 +4,15 @@ import base64
 import re
 from collections.abc import Iterable
 
-from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
+from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.core.protocol.requests import (
-    FenceRequest,
-    ForgetRequest,
-    MaintenanceRequest,
-    MoveRequest,
-    OperatorRequest,
     Policy,
-    PolicyRequest,
-    StartRequest,
-    StopRequest,
 )
-from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX, VERSION_MAX
+from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
-from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown, yes_in
+from corolistener.wire.control.arguments import Frame, nodes_in, shown, yes_in
 from corolistener.wire.pull import TOKENS_MOST
 
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
@@ -31,34 +23,6 @@ NAME_MOST, UUID_MOST = 255, 64
 RANK_MOST = 2**31 - 1
 REASON_MOST = 500
 """Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""
-
-
-def is_request(verb: str) -> bool:
-    """Return whether `verb` is a command for a VM or a node, as defined in core/protocol/requests."""
-    return verb in ("vm-start", "vm-stop", "vm-move", "vm-set", "vm-forget", "maintenance", "fence")
-
-
-def request_of(verb: str, args: Frame, nodelist: Iterable[NodeId]) -> OperatorRequest:
-    """Return the operator request in a frame. Raises RequestRefused `bad-request` or `unknown-node` with the reason."""
-    match verb:
-        case "vm-start":
-            return StartRequest(name_in(args), node_in(args, "node", optional=True), yes_in(args, "force", False))
-        case "vm-forget":
-            return ForgetRequest(name_in(args))
-        case "vm-stop":
-            return StopRequest(name_in(args), yes_in(args, "force", False))
-        case "vm-move":
-            return MoveRequest(name_in(args), node_in(args, "to", optional=True), yes_in(args, "live", True))
-        case "vm-set":
-            return PolicyRequest(name_in(args), policy_in(args, nodelist))
-        case "maintenance":
-            on = yes_in(args, "on")
-            return MaintenanceRequest(node_in(args, "node"), on, on and yes_in(args, "drain", False))
-        case "fence":
-            return FenceRequest(node_in(args, "node"))
-        case _:
-            pass
-    raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")
 
 
 def policy_in(args: Frame, nodelist: Iterable[NodeId]) -> Policy:
@@ -121,35 +85,22 @@ def _groups(args: Frame, key: str) -> frozenset[str] | None:
     return frozenset(value)
 
 
-def change_of(verb: str, args: Frame) -> Change:
-    """Return the requested change of corosync.conf. Raises RequestRefused `bad-request` with the reason."""
-    try:
-        match verb:
-            case "config-push":
-                return _pushed(args)
-            case "config-revert":
-                return RevertTo(whole_in(args, "version", VERSION_MAX))
-            case "node-add":
-                return _added(args)
-            case "node-edit":
-                return EditNode(
-                    NodeId(whole_in(args, "id", NODEID_MAX)),
-                    None if args.get("name") is None else _text(args, "name"),
-                    None if args.get("priority") is None else whole_in(args, "priority", PRIO_MAX),
-                    _switch(args),
-                )
-            case "node-remove":
-                return RemoveNode(NodeId(whole_in(args, "id", NODEID_MAX)))
-            case _:
-                pass
-    except KeyError as missing:
-        raise RequestRefused("bad-request", f"{verb}: {missing.args[0]} is missing") from None
-    except (TypeError, ValueError) as error:  # invalid base64 raises ValueError or its subclass binascii.Error
-        raise RequestRefused("bad-request", f"{verb}: {error}") from None
-    raise RequestRefused("unknown-verb", f"{verb}: not known to this daemon")
+def edit_in(args: Frame) -> EditNode:
+    """Return the configuration change for a `node-edit` request. Raises RequestRefused."""
+    return EditNode(
+        id_in(args),
+        None if args.get("name") is None else _text(args, "name"),
+        None if args.get("priority") is None else whole_in(args, "priority", PRIO_MAX),
+        _switch(args),
+    )
 
 
-def _added(args: Frame) -> AddNode | AddNodes:
+def id_in(args: Frame) -> NodeId:
+    """Return the id of the node that a change of corosync.conf is about. Raises RequestRefused."""
+    return NodeId(whole_in(args, "id", NODEID_MAX))
+
+
+def added_in(args: Frame) -> AddNode | AddNodes:
     """Return the configuration change for a `node-add` request, which has either one `address` or a list of `addresses`.
 
     One request can add at most TOKENS_MOST nodes, because that is the limit on join tokens that are valid at a time.
@@ -167,11 +118,15 @@ def _added(args: Frame) -> AddNode | AddNodes:
     return AddNodes(tuple(AddNode(text, priority=priority, replication=replication) for text in texts))
 
 
-def _pushed(args: Frame) -> PushText:
-    text = args["text"]
+def pushed_in(args: Frame) -> PushText:
+    """Return the configuration change for a `config-push` request. Raises RequestRefused."""
+    text = args.get("text")
     if not isinstance(text, str):
         raise RequestRefused("bad-request", f"text: expected base64, found {shown(text)}")
-    pushed = base64.b64decode(text, validate=True)
+    try:
+        pushed = base64.b64decode(text, validate=True)
+    except ValueError as error:
+        raise RequestRefused("bad-request", f"text: expected base64: {error}") from None
     if len(pushed) > TEXT_MOST:
         raise RequestRefused("bad-request", f"text: {len(pushed)} bytes are too many for a corosync.conf: {TEXT_MOST} at most")
     return PushText(pushed)
@@ -180,12 +135,12 @@ def _pushed(args: Frame) -> PushText:
 def whole_in(args: Frame, name: str, most: int, default: int | None = None) -> int:
     """Return the argument `name` as an integer from 0 to `most`.
 
-    Raises RequestRefused if the value is invalid, and KeyError if the argument is missing and has no default.
+    Raises RequestRefused if the value is invalid, or if the argument is missing and has no default.
     """
     value = args.get(name)
     if value is None:
         if default is None:
-            raise KeyError(name)
+            raise RequestRefused("bad-request", f"{name} is missing")
         return default
     if type(value) is not int or not 0 <= value <= most:
         raise RequestRefused("bad-request", f"{name}: expected a whole number from 0 to {most}, found {shown(value)}")
@@ -196,7 +151,7 @@ def _text(args: Frame, name: str, default: str | None = None) -> str:
     value = args.get(name)
     if value is None:
         if default is None:
-            raise KeyError(name)
+            raise RequestRefused("bad-request", f"{name} is missing")
         return default
     if not isinstance(value, str) or not value.isprintable():
         raise RequestRefused("bad-request", f"{name}: expected one line of text, found {shown(value)}")

@@ -1,4 +1,4 @@
-"""Builds the answers to the requests `info` and `nodes`. cli/json_cman describes their keys."""
+"""Builds the answers to the requests `info` and `nodes`."""
 
 from collections.abc import Mapping
 
@@ -7,13 +7,13 @@ from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.status.node import Status
 from corolistener.core.status.roster import Presence, Roster, Seat
 from corolistener.ids import NodeId
-from corolistener.wire.control.arguments import Frame
+from corolistener.wire.answers.members import Info, Member, Members
 
 Links = Mapping[NodeId, tuple[str, ...]]
 """The link addresses of each node, as listed in corosync.conf."""
 
 
-def info_frame(roster: Roster, status: Status, links: Links, ports: list[int], leaving: bool) -> Frame:
+def info_frame(roster: Roster, status: Status, links: Links, ports: list[int], leaving: bool) -> Info:
     """Return the answer to the `info` request.
 
     - `ports`: the ports that local programs have bound.
@@ -45,13 +45,13 @@ def info_frame(roster: Roster, status: Status, links: Links, ports: list[int], l
         "master": status.master,
         "flags": [flag for flag, value in flags.items() if value],
         "ports": ports,
-        "disallowed": disallowed,
+        "disallowed": list(disallowed),
         "awaits": {str(node): roster.seats[node].awaits for node in disallowed},
         "voteless": [node for node, seat in roster.seats.items() if seat.member and not seat.entry.votes],
     }
 
 
-def nodes_frame(roster: Roster, master: NodeId | None, links: Links) -> Frame:
+def nodes_frame(roster: Roster, master: NodeId | None, links: Links) -> Members:
     """Return the answer to the `nodes` request. A quorum device is listed first, as node 0."""
     rows = [_row(seat, roster, master, links) for seat in roster.seats.values()]
     return {"nodes": [_device(roster), *rows] if roster.device else rows}
@@ -61,7 +61,7 @@ def _addresses(seat: Seat, links: Links) -> list[str]:
     return [address for address in (seat.entry.address, *links.get(seat.entry.id, ())[1:]) if address]
 
 
-def _row(seat: Seat, roster: Roster, master: NodeId | None, links: Links) -> Frame:
+def _row(seat: Seat, roster: Roster, master: NodeId | None, links: Links) -> Member:
     entry = seat.entry
     return {
         "id": entry.id,
@@ -78,7 +78,18 @@ def _row(seat: Seat, roster: Roster, master: NodeId | None, links: Links) -> Fra
     }
 
 
-def _device(roster: Roster) -> Frame:
+def _device(roster: Roster) -> Member:
     state = Presence.MEMBER if roster.cast else Presence.DEAD
-    row = {"id": 0, "name": "quorum-device", "addresses": [], "votes": roster.device, "expected": None, "state": state.value}
-    return {**row, "incarnation": 0, "joined": None, "leave_reason": None, "priority": 0, "role": "device"}
+    return {
+        "id": 0,
+        "name": "quorum-device",
+        "addresses": [],
+        "votes": roster.device,
+        "expected": None,
+        "state": state.value,
+        "incarnation": 0,
+        "joined": None,
+        "leave_reason": None,
+        "priority": 0,
+        "role": "device",
+    }

@@ -1,15 +1,15 @@
 """Builds the answer to the request `status`, and the events for subscribers."""
 
 from collections.abc import Iterator
-from dataclasses import asdict
 
 import corolistener
 from corolistener.core.mastership.differences import Difference
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
-from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, Status
+from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, RolledBack, Status
 from corolistener.core.status.outlook import Outlook
+from corolistener.wire.answers import status as answers
 from corolistener.wire.control.arguments import Frame
 
 _HOOK = {True: "silent", False: "called", None: None}
@@ -18,8 +18,8 @@ _STATES = {True: "held", False: "none", None: "in-doubt"}
 
 def status_frame(
     status: Status, uptime_ms: int, cloud: CloudAddress | None, unusable: str = "", silent: bool | None = None
-) -> Frame:
-    """Return the answer to the `status` request. cli/json_keys describes the keys.
+) -> answers.Status:
+    """Return the answer to the `status` request.
 
     - `unusable`: the reason why the current settings file cannot be used, or "".
     - `silent`: True if libvirt does not call corolistener's hook, or None if that is not known yet.
@@ -59,14 +59,14 @@ def status_frame(
         "differences": [_difference_frame(each) for each in status.differences],
         "missing_links": [{"node": node, "other": other, "heard_by": by} for node, other, by in status.missing_links],
         "corosync_stopped": status.corosync_stopped,
-        "rolled_back": None if status.rolled_back is None else asdict(status.rolled_back),
+        "rolled_back": None if status.rolled_back is None else _rolled_back_frame(status.rolled_back),
         "panic": None
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
     }
 
 
-def _own_frame(status: Status) -> Frame:
+def _own_frame(status: Status) -> answers.OwnNode:
     """Return this node's id, name and address. Name and address are empty if the node is not listed."""
     own = next((n for n in status.nodes if n.id == status.me), None)
     return {"id": status.me, "name": own.name if own else "", "address": own.address if own else ""}
@@ -79,7 +79,7 @@ def _role(status: Status) -> str:
     return "master" if status.master == status.me else "slave"
 
 
-def _address_frame(cloud: CloudAddress, status: Status) -> Frame:
+def _address_frame(cloud: CloudAddress, status: Status) -> answers.Address:
     return {
         "ip": cloud.ip,
         "prefix": cloud.prefix,
@@ -89,21 +89,27 @@ def _address_frame(cloud: CloudAddress, status: Status) -> Frame:
     }
 
 
-def _difference_frame(each: Difference) -> Frame:
+def _difference_frame(each: Difference) -> answers.Difference:
     return {"node": each.node, "setting": each.setting, "here": each.here, "there": each.there}
 
 
-def _debt_frame(debt: Debt) -> Frame:
-    return {
+def _debt_frame(debt: Debt) -> answers.Debt:
+    frame: answers.Debt = {
         "node": debt.node,
         "vms": debt.vms,
         "proof": debt.proof or None,
         "agent_waits_ms": debt.agent_waits_ms,
-        **({"agent_said": debt.agent_said} if debt.agent_said else {}),
     }
+    if debt.agent_said:
+        frame["agent_said"] = debt.agent_said
+    return frame
 
 
-def _ledger_frame(ledger: LedgerStatus) -> Frame:
+def _rolled_back_frame(last: RolledBack) -> answers.RolledBack:
+    return {"version": last.version, "to": last.to, "lost": list(last.lost), "ms_ago": last.ms_ago, "done": last.done}
+
+
+def _ledger_frame(ledger: LedgerStatus) -> answers.Ledger:
     return {
         "version": str(ledger.version),
         "stored": str(ledger.stored),
@@ -117,7 +123,7 @@ def _ledger_frame(ledger: LedgerStatus) -> Frame:
     }
 
 
-def _node_frame(node: NodeStatus, status: Status) -> Frame:
+def _node_frame(node: NodeStatus, status: Status) -> answers.Node:
     role = "-"
     if node.joined and node.member and status.quorate:
         role = "M" if node.id == status.master else "S"

@@ -1,7 +1,6 @@
-"""Builds the answers to the requests `vms` and `plan`, with the keys in cli/json_keys."""
+"""Builds the answers to the requests `vms` and `plan`."""
 
 from collections.abc import Iterable
-from dataclasses import asdict
 
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
@@ -10,6 +9,7 @@ from corolistener.core.questions import Questions
 from corolistener.core.status.vms import IN_DOUBT, CarrierStatus, Selection, VmStatus
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
+from corolistener.wire.answers import vms as answers
 from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown, yes_in
 
 MOST = 500
@@ -17,7 +17,7 @@ MOST = 500
 KIB = 1024
 
 
-def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]) -> Frame:
+def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]) -> answers.Vms:
     """Return the answer to `vms`. Raises RequestRefused."""
     selection = _selection_in(args)
     vms, more = core.vms(selection)
@@ -25,8 +25,7 @@ def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]
     states, owed = core.vm_counts() if selection.most == 0 else ({}, {})
     called = {entry.id: entry.name for entry in core.files().nodes}
     explained = yes_in(args, "explain", False) and len(vms) == 1
-    return {
-        **({"candidates": [asdict(each) for each in core.candidates(vms[0].placed.vm.name)]} if explained else {}),
+    frame: answers.Vms = {
         "vms": [_vm(each, called.get(each.placed.node, "")) for each in vms],
         "more": vms[-1].placed.vm.name if more and vms else None,
         "states": dict(states),
@@ -34,6 +33,18 @@ def vms_frame(core: Questions, args: Frame, unmanaged: Iterable[tuple[str, str]]
         "nodes": [_carrier(each) for each in core.carriers()] if first else [],
         "unmanaged": _let_go(core, unmanaged) if first else [],
     }
+    if explained:
+        frame["candidates"] = [
+            {
+                "node": each.node,
+                "obstacle": each.obstacle,
+                "subject": each.subject,
+                "free_mib": each.free_mib,
+                "missing_mib": each.missing_mib,
+            }
+            for each in core.candidates(vms[0].placed.vm.name)
+        ]
+    return frame
 
 
 def _selection_in(args: Frame) -> Selection:
@@ -51,18 +62,18 @@ def _selection_in(args: Frame) -> Selection:
     return Selection(picked, node, VmName(after), most)
 
 
-def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[Frame]:
+def _let_go(core: Questions, here: Iterable[tuple[str, str]]) -> list[answers.Unmanaged]:
     """Return the unmanaged VMs of this node, plus the VMs that members report but that are missing from the ledger."""
-    found: list[Frame] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
+    found: list[answers.Unmanaged] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
     for node, each in core.unmanaged():
         found = [one for one in found if one["name"] != each.vm.name]
         found.append({"name": each.vm.name, "why": each.unmanaged, "node": node})
     return found
 
 
-def _vm(status: VmStatus, node_name: str) -> Frame:
+def _vm(status: VmStatus, node_name: str) -> answers.Vm:
     row, vm = status.placed, status.placed.vm
-    instances = [
+    instances: list[answers.Instance] = [
         {
             "node": node,
             "state": each.state.value if each.state is not None else IN_DOUBT,
@@ -113,11 +124,11 @@ def _vm(status: VmStatus, node_name: str) -> Frame:
     }
 
 
-def _refusals(refusals: Iterable[Refusal]) -> list[Frame]:
+def _refusals(refusals: Iterable[Refusal]) -> list[answers.Refusal]:
     return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]
 
 
-def _carrier(status: CarrierStatus) -> Frame:
+def _carrier(status: CarrierStatus) -> answers.Carrier:
     maintenance = status.maintenance
     return {
         "id": status.node,
@@ -134,9 +145,17 @@ def _carrier(status: CarrierStatus) -> Frame:
     }
 
 
-def _capacity(capacity: Capacity | None, free_kib: int) -> Frame:
+def _capacity(capacity: Capacity | None, free_kib: int) -> answers.Capacity:
     if capacity is None:
-        return dict.fromkeys(("memory_mib", "reserved_percent", "free_mib", "cpus", "limit", "storages", "lacks"))
+        return {
+            "memory_mib": None,
+            "reserved_percent": None,
+            "free_mib": None,
+            "cpus": None,
+            "limit": None,
+            "storages": None,
+            "lacks": None,
+        }
     return {
         "memory_mib": capacity.memory_kib // KIB,
         "reserved_percent": capacity.reserved_memory_percent,
@@ -148,7 +167,7 @@ def _capacity(capacity: Capacity | None, free_kib: int) -> Frame:
     }
 
 
-def plan_frame(core: Questions, args: Frame) -> Frame:
+def plan_frame(core: Questions, args: Frame) -> answers.Plan:
     """Return the answer to `plan`. Raises RequestRefused if a node is unknown, quorum is lost, or the ledger is not open."""
     drained = args.get("drain") is not None
     if drained == (args.get("lose") is not None):
@@ -176,5 +195,5 @@ def plan_frame(core: Questions, args: Frame) -> Frame:
     }
 
 
-def _frozen(row: Placed) -> Frame:
+def _frozen(row: Placed) -> answers.Frozen:
     return {"vm": row.vm.name, "from": row.node, "why": row.frozen}

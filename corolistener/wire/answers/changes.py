@@ -1,0 +1,57 @@
+"""The answers to requests that change corosync.conf, the ledger as a whole, or the daemon."""
+
+from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+
+
+class Changed(TypedDict):
+    """The answer to a change of corosync.conf."""
+
+    version: Annotated[int, "The new config_version."]
+    stored: NotRequired[Annotated[int, "Number of members that have stored the file. Missing if nothing had to change."]]
+    of: NotRequired[Annotated[int, "Number of members."]]
+    probation_ms: NotRequired[Annotated[int, "Period in which the loss of a node or of quorum rolls the change back."]]
+    votes: NotRequired[Annotated[int, "The votes present. Only if the loss of one more vote would end the quorum."]]
+    needed: NotRequired[Annotated[int, "The votes that a quorum needs. Only together with `votes`."]]
+    id: NotRequired[Annotated[int, "After `node-add` with `address`: id of the new node."]]
+    ids: NotRequired[Annotated[list[int], "After `node-add` with `addresses`: ids of the new nodes."]]
+    expected: NotRequired[Annotated[int, "After `votes` and `expected`: the expected votes."]]
+
+
+class Committed(TypedDict):
+    """The answer to a change of the ledger as a whole."""
+
+    in_force: Annotated[bool, "Whether a majority has the change on disk."]
+
+
+class Confirmed(Committed):
+    """The answer to `fence-confirm`."""
+
+    wait_ms: Annotated[int, "Time until the confirmation counts as a proof, in milliseconds."]
+
+
+FromAddress = TypedDict("FromAddress", {"from": Annotated[str, "The address that the new node contacts."]})
+
+
+class JoinToken(FromAddress):
+    """The answer to `join-token`."""
+
+    token: Annotated[str, "The token for `corolistener join`."]
+
+
+class Prepared(TypedDict):
+    """The answer to `prepare-restart`."""
+
+    restart_ms: Annotated[int, "Time within which the next daemon process must start, in milliseconds."]
+
+
+class Dumped(TypedDict):
+    """The answer to `journal-dump`."""
+
+    path: Annotated[str, "The saved file, or in double quotes the reason why it was not written."]
+
+
+class LogLevel(TypedDict):
+    """The answer to `debug`."""
+
+    room: Annotated[str, "The component."]
+    level: Annotated[str, "Its new log level."]

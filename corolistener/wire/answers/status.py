@@ -1,0 +1,201 @@
+"""The answer to `status`."""
+
+from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+
+
+class FileVersion(TypedDict):
+    """Identifies a corosync.conf."""
+
+    version: Annotated[int, "config_version, the version of the file."]
+    sha256: Annotated[str, "SHA-256 of the file, in hexadecimal."]
+
+
+class OwnNode(TypedDict):
+    """The node that answers."""
+
+    id: Annotated[int, "Id of this node."]
+    name: Annotated[str, "Name of this node, or an empty string."]
+    address: Annotated[str, "Ring address of this node."]
+
+
+class Lease(TypedDict):
+    """The permission of a node to act."""
+
+    valid: Annotated[bool, "Whether the node may act."]
+    ms_left: Annotated[int, "Time until the lease expires, in milliseconds."]
+
+
+class Node(TypedDict):
+    """A node of the nodelist."""
+
+    id: Annotated[int, "Node id."]
+    name: Annotated[str, "Name, or an empty string."]
+    ip: Annotated[str, "Ring address."]
+    status: Annotated[str, "joined: the node is in the corosync ring. left: it is not."]
+    role: Annotated[str, "M: master. S: another member. -: not a member, or there is no quorum."]
+    priority: Annotated[int, "prio in corosync.conf. The eligible member with the highest value is master."]
+    replication: Annotated[bool | None, "Whether the node has a database replica. Null if not configured."]
+    config_version: Annotated[int | None, "config_version of the node's own file. Null if unknown."]
+    member: Annotated[bool, "Whether the node's daemon is in the group."]
+    eligible: Annotated[bool, "Whether the node can be master."]
+    why: Annotated[list[str], "Why the node cannot be master.", "cli.common.render.WHY"]
+    unable: Annotated[str | None, "With the code cannot-serve: the reason, as text."]
+    fences: Annotated[list[int] | None, "The nodes that this node can fence. Null if unknown."]
+    watchdog_ms: Annotated[int | None, "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."]
+
+
+class AgreedConfig(FileVersion):
+    """The corosync.conf that the members agree on."""
+
+    rewriting: Annotated[str, "Step of the transaction that changes the file.", "cli.common.render.REWRITING"]
+
+
+class Appeared(TypedDict):
+    """A device to which another program added the cloud IP."""
+
+    device: Annotated[str, "The network device."]
+    times: Annotated[int, "How many times the cloud IP was added."]
+    ms_ago: Annotated[int, "Time since the cloud IP was last added, in milliseconds."]
+
+
+class Address(TypedDict):
+    """The cloud IP."""
+
+    ip: Annotated[str, "The address."]
+    prefix: Annotated[int, "Prefix length of the cloud IP, in bits."]
+    device: Annotated[str, "The network device for the cloud IP."]
+    state: Annotated[str, "Whether this node holds the cloud IP.", "cli.common.render.STATE"]
+    appeared: Annotated[
+        list[Appeared],
+        "Devices from which the daemon removed the cloud IP in the last 24 hours, after another program added it.",
+    ]
+
+
+class Service(TypedDict):
+    """The master's service."""
+
+    state: Annotated[str, "running, stopped or in-doubt."]
+
+
+class Locks(TypedDict):
+    """VMmanager's lock files."""
+
+    service: Annotated[bool, "The lock file .lock.vmmgr.service."]
+    relocated: Annotated[bool, "The lock file .lock.vmmgr.relocated."]
+
+
+class Ledger(TypedDict):
+    """A replica of the ledger."""
+
+    version: Annotated[str, "Version of the ledger, for example 8.1.3."]
+    stored: Annotated[str, "The version on this node's disk, which survives a loss of power."]
+    open: Annotated[bool, "Whether the members agree on the ledger. It can change only if they do."]
+    committed: Annotated[bool, "Whether a majority has this version on disk."]
+    stable: Annotated[bool, "The same as ledger.committed."]
+    placements: Annotated[int, "Number of VM placements in the ledger."]
+    doubt: Annotated[str | None, "Why this node's ledger may lack committed changes. Null if it is complete."]
+    waits: Annotated[str | None, "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."]
+    owner: Annotated[str | None, "Id of the cluster that the ledger belongs to. Null if it was never opened."]
+
+
+class Debt(TypedDict):
+    """A lost node that may still run VMs."""
+
+    node: Annotated[int, "Id of the lost node."]
+    vms: Annotated[int, "Number of VMs on the lost node that should be running."]
+    proof: Annotated[str | None, "The proof that the node runs nothing. Null until there is one.", "cli.common.render.PROOF"]
+    agent_waits_ms: Annotated[int, "Time left before the node's fence agent runs, in milliseconds."]
+    agent_said: NotRequired[Annotated[str, "Why a fence agent could not switch the node off. Missing if none has failed."]]
+
+
+class Proven(TypedDict):
+    """A node that runs nothing."""
+
+    node: Annotated[int, "Id of the node."]
+    proof: Annotated[str, "The kind of proof.", "cli.common.render.PROOF"]
+
+
+class Difference(TypedDict):
+    """A setting that differs between two members."""
+
+    node: Annotated[int, "Id of the other member."]
+    setting: Annotated[str, "Table and key of the setting, or `version` if the program versions differ."]
+    here: Annotated[str, "The setting's value on this node, or `default` if it is not set."]
+    there: Annotated[str, "The setting's value on the other member, or `default` if it is not set."]
+
+
+class MissingLink(TypedDict):
+    """Two nodes that cannot reach each other."""
+
+    node: Annotated[int, "One of the two nodes."]
+    other: Annotated[int, "The other node of the pair."]
+    heard_by: Annotated[int, "A node that can reach both nodes."]
+
+
+class RolledBack(TypedDict):
+    """A change of corosync.conf that was rolled back."""
+
+    version: Annotated[int, "The version that was rolled back."]
+    to: Annotated[int, "The version whose content was restored."]
+    lost: Annotated[list[int], "The nodes whose loss caused the rollback. Empty if quorum was lost."]
+    ms_ago: Annotated[int, "Time since the rollback, in milliseconds."]
+    done: Annotated[bool, "Whether this node has completed the rollback."]
+
+
+class Panic(TypedDict):
+    """A panic."""
+
+    reason: Annotated[str, "The reason that was given."]
+    evidence: Annotated[str, "Details of the reason, or an empty string."]
+    at: Annotated[str, "When the panic began, in UTC (ISO 8601)."]
+
+
+class Status(TypedDict):
+    """The state of the cluster, as one node sees it."""
+
+    version: Annotated[str, "Version of the daemon."]
+    protocol: Annotated[int, "Highest protocol level that this daemon supports."]
+    level: Annotated[int | None, "Protocol level in use: the highest that all members support. Null without a view."]
+    held_back_by: Annotated[list[int], "Members that support a lower protocol level than the others. Upgrade them."]
+    uptime_ms: Annotated[int, "Time since the daemon started, in milliseconds."]
+    cluster: Annotated[str, "Name of the cluster: totem.cluster_name in corosync.conf."]
+    node: Annotated[OwnNode, "The node that answered the request."]
+    role: Annotated[str, "Role of this node: master, slave, or none without a quorum or a master."]
+    mode: Annotated[str, "Mode of the daemon.", "cli.common.render.MODE"]
+    phase: Annotated[str, "What a master is doing now.", "cli.common.render.PHASE"]
+    acting: Annotated[bool, "Whether this node acts as master: it is elected and has a lease."]
+    quorate: Annotated[bool, "Whether this part of the cluster has a quorum."]
+    ring: Annotated[str | None, "Id of corosync's ring, for example 1.8. Null without a ring."]
+    epoch: Annotated[str | None, "Version number of the last quorate membership (primary view). Null if there was none yet."]
+    master: Annotated[int | None, "Id of the master. Null if there is none."]
+    waits_for: Annotated[list[int], "Former masters that may still run the service. This master waits for them."]
+    lease: Annotated[Lease, "The lease of this node."]
+    nodes: Annotated[list[Node], "The nodes in the current nodelist, sorted by id."]
+    config: Annotated[AgreedConfig, "The corosync.conf that is in effect in the cluster."]
+    file: Annotated[FileVersion, "This node's own corosync.conf."]
+    address: Annotated[Address | None, "The cloud IP. Null if none is configured."]
+    service: Annotated[Service, "The manager service on this node."]
+    locks: Annotated[Locks, "The lock files on this node. True: the file is known to exist and belongs to the daemon."]
+    bad_messages: Annotated[int, "How many messages from other nodes could not be decoded."]
+    ledger: Annotated[Ledger, "This node's replica of the ledger."]
+    owed: Annotated[list[Debt], "Lost nodes that may still run VMs."]
+    proven: Annotated[list[Proven], "Nodes that are proven to run nothing."]
+    foreign: Annotated[str | None, "Why the running corosync does not match corosync.conf, and what to do. Null if it matches."]
+    unusable: Annotated[str | None, "Why the settings file cannot be used. The daemon then uses the last good settings."]
+    hook: Annotated[
+        str | None,
+        "called: libvirt calls our hook. silent: libvirt started a VM without calling the hook. Null: not known yet.",
+    ]
+    differences: Annotated[list[Difference], "Settings of other members that differ from this node's and should be equal."]
+    missing_links: Annotated[
+        list[MissingLink], "Pairs of nodes that cannot reach each other. Reported only while this node has no lease."
+    ]
+    corosync_stopped: Annotated[bool, "Whether this node has stopped corosync until the other node is reachable again."]
+    rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
+    panic: Annotated[Panic | None, "The panic that stops all decisions about VMs. Null if there is none."]
+
+
+class Table(TypedDict):
+    """The answer to `status` with `table`."""
+
+    table: Annotated[str | None, "The text of `corolistener -l`. Null if the command must print more than the table."]

@@ -1,0 +1,220 @@
+"""The answers about VMs and the nodes that run them."""
+
+from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+
+
+class Capacity(TypedDict):
+    """What a node offers to VMs."""
+
+    memory_mib: Annotated[int | None, "Memory of the node, in MiB. This key and the next six are null if unknown."]
+    reserved_percent: Annotated[int | None, "Percentage of memory that is reserved for the node itself."]
+    free_mib: Annotated[int | None, "Memory that is free for more VMs, in MiB. Negative if the node is overcommitted."]
+    cpus: Annotated[int | None, "Number of CPUs."]
+    limit: Annotated[int | None, "The maximum number of VMs. Null if unknown or unlimited."]
+    storages: Annotated[list[str] | None, "The storage that the node can access."]
+    lacks: Annotated[list[str] | None, "VM requirements that the node does not meet, for example: bridge vmbr1."]
+
+
+class Maintenance(TypedDict):
+    """The maintenance of a node."""
+
+    drained: Annotated[bool, "Whether the node's VMs are moved to other nodes."]
+    by: Annotated[str, "Who requested the maintenance."]
+    leaving: Annotated[bool, "Whether the node entered maintenance automatically because it is shutting down."]
+
+
+class Carrier(Capacity):
+    """A node that can run VMs."""
+
+    id: Annotated[int, "Node id."]
+    name: Annotated[str, "Name, or an empty string."]
+    here: Annotated[bool, "Whether the node's daemon is in the group."]
+    takes: Annotated[bool, "Whether the node accepts VMs."]
+    why: Annotated[str, "Why the node accepts no VMs, or an empty string.", "cli.common.render.CLOSED"]
+    blocked: Annotated[list[str], "VMs that cannot start on the node, because a different VM there has the same name."]
+    vms: Annotated[int, "Number of VMs that should run on the node. A moving VM counts on both nodes."]
+    maintenance: Annotated[Maintenance | None, "Maintenance details. Null if the node is not in maintenance."]
+
+
+class Refusal(TypedDict):
+    """A reason why nodes cannot take a VM."""
+
+    obstacle: Annotated[str, "Why nodes cannot take the VM.", "core.placement.obstacles.WORDS"]
+    nodes: Annotated[int, "Number of nodes to which this reason applies. 0 if the cause is the VM itself."]
+    subject: Annotated[str, "The storage, requirement, VM or group that the obstacle is about, or an empty string."]
+
+
+class Lack(TypedDict):
+    """A requirement of a VM that a node does not meet."""
+
+    node: Annotated[int, "Id of the node."]
+    need: Annotated[str, "What the node lacks, for example: bridge vmbr1."]
+
+
+class Trouble(TypedDict):
+    """The failures of a VM on one node."""
+
+    node: Annotated[int, "Id of the node."]
+    why: Annotated[str, "The error message. Empty if the VM starts but does not stay running."]
+    given_up: Annotated[bool, "Whether the node has stopped trying to start the VM."]
+
+
+class Instance(TypedDict):
+    """An instance of a VM."""
+
+    node: Annotated[int, "Id of the member."]
+    state: Annotated[str, "running, suspended or in-doubt."]
+    generation: Annotated[int, "The generation in which this instance was started; 0 if unknown."]
+    rogue: Annotated[bool, "Whether a user started this instance, although the VM belongs on another node."]
+    stuck: Annotated[str, "Why this instance could not be migrated, or an empty string."]
+
+
+class Namesake(TypedDict):
+    """Another VM with the same name."""
+
+    node: Annotated[int, "Id of the node that has such a VM."]
+    uuid: Annotated[str, "The UUID of that VM."]
+
+
+class Copy(Instance):
+    """An instance, with the key names of the first release."""
+
+    stray: Annotated[bool, "The same as instances[].rogue."]
+
+
+class Vm(TypedDict):
+    """A managed VM."""
+
+    name: Annotated[str, "Name."]
+    uuid: Annotated[str, "UUID. It identifies the VM even after a rename."]
+    node: Annotated[int, "Id of the node where the VM belongs."]
+    node_name: Annotated[str, "Name of the VM's node, or an empty string."]
+    to: Annotated[int | None, "Id of the node that the VM is moving to. Null if the VM is not moving."]
+    live: Annotated[bool, "True: the VM moves by live migration. False: it is shut down and started on the target node."]
+    on: Annotated[bool, "Whether the VM should run."]
+    state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost (its node is lost)."]
+    pause: Annotated[str, "Why the VM is suspended. Empty if it is not, or the reason is unknown.", "cli.common.vm_text.PAUSES"]
+    frozen: Annotated[str, "Why the cluster makes no decisions about the VM, or an empty string."]
+    owed: Annotated[bool, "True if the VM should be running, but no node is starting it."]
+    why: Annotated[
+        str, "Why the VM is not being started, if `owed` is true. Otherwise an empty string.", "cli.common.render.NOT_STARTED"
+    ]
+    refusals: Annotated[list[Refusal], "If the reason is no-room: why no node can take the VM."]
+    agent_said: Annotated[
+        str, "If the reason is no-proof: why a fence agent could not switch the node off, or an empty string."
+    ]
+    generation: Annotated[int, "Increases whenever the VM is started on another node."]
+    priority: Annotated[int, "VMs with a higher priority are placed first."]
+    order: Annotated[int, "VMs with a lower order are started first."]
+    memory_mib: Annotated[int, "Memory that the VM needs, in MiB."]
+    cpus: Annotated[int, "CPUs that the VM needs."]
+    storages: Annotated[list[str], "Storage that the VM needs."]
+    local: Annotated[list[str], "Storage of the VM that no other member can access."]
+    together: Annotated[list[str], "Groups whose VMs must be on the same node."]
+    apart: Annotated[list[str], "Groups whose VMs must be on different nodes."]
+    nodes: Annotated[list[int] | None, "Ids of the nodes where the VM may run. Null for any node."]
+    definition: Annotated[str, "SHA-256 of the VM definition that other nodes would use, or an empty string."]
+    unkept: Annotated[
+        str, "Why the VM's definition cannot be stored (no other node can then start the VM), or an empty string."
+    ]
+    bound: Annotated[str, "The requirement that prevents all other nodes from starting the VM, or an empty string."]
+    advice: Annotated[str, "Which data keeps the VM from starting, and what an operator can type, or an empty string."]
+    lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
+    unmanaged: Annotated[str, "Why the VM no longer qualifies for management on its node, or an empty string."]
+    tried: Annotated[list[int], "Ids of the nodes that could not keep the VM running."]
+    troubles: Annotated[list[Trouble], "What nodes report about failures of the VM."]
+    instances: Annotated[list[Instance], "The instances of the VM that members report."]
+    others: Annotated[list[Namesake], "Other VMs that have the same name."]
+    copies: Annotated[list[Copy], "The same as instances."]
+
+
+class Unmanaged(TypedDict):
+    """A VM that the cluster does not manage."""
+
+    name: Annotated[str, "Name of the VM."]
+    why: Annotated[str, "Why the VM is not managed."]
+    node: Annotated[int | None, "Id of the VM's node. Null if this is the local node."]
+
+
+class VmList(TypedDict):
+    """The VMs of the cluster."""
+
+    vms: Annotated[list[Vm], "The managed VMs, sorted by name."]
+    nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
+    unmanaged: Annotated[list[Unmanaged], "Unmanaged VMs on this node, and VMs that other nodes have stopped managing."]
+
+
+class VmCounts(TypedDict):
+    """The numbers of VMs."""
+
+    states: Annotated[dict[str, int], "Number of VMs by state. A stopped VM counts as down if it should run, else as off."]
+    owed: Annotated[dict[str, int], "Number of VMs by problem.", "cli.common.render.OWED"]
+    nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
+
+
+class Candidate(TypedDict):
+    """Whether a node can take a VM."""
+
+    node: Annotated[int, "Id of the node."]
+    obstacle: Annotated[str, "Why the node cannot take the VM, or an empty string.", "core.placement.obstacles.WORDS"]
+    subject: Annotated[str, "What the obstacle is about, or an empty string."]
+    free_mib: Annotated[int, "Free memory of the node, in MiB."]
+    missing_mib: Annotated[int, "Memory that the node lacks for the VM, in MiB."]
+
+
+class Vms(VmList, VmCounts):
+    """The answer to `vms`.
+
+    `nodes` and `unmanaged` are empty if the request has `names` or `after`. `states` and `owed` are empty unless `most` is 0.
+    """
+
+    more: Annotated[str | None, "The value of `after` for the next page. Null on the last page."]
+    candidates: NotRequired[Annotated[list[Candidate], "With `explain` and one name: whether each node can take the VM."]]
+
+
+FromNode = TypedDict(
+    "FromNode", {"vm": Annotated[str, "Name of the VM."], "from": Annotated[int, "Id of the VM's current node."]}
+)
+
+
+class Placement(FromNode):
+    """A VM that would start on another node."""
+
+    to: Annotated[int, "Id of the node that would receive the VM."]
+    reason: Annotated[str, "Why this node was chosen.", "cli.common.render.CHOICE"]
+    joined: Annotated[str, "If the reason is `together`: the VM that must run on the same node. Otherwise an empty string."]
+    left_mib: Annotated[int, "Free memory on the target node after the placement, in MiB."]
+
+
+class Unplaced(FromNode):
+    """A VM that no node could take."""
+
+    refusals: Annotated[list[Refusal], "Why no node could take the VM."]
+
+
+class Frozen(FromNode):
+    """A VM that would stay where it is."""
+
+    why: Annotated[str, "Why the cluster makes no decisions about the VM."]
+
+
+class Plan(TypedDict):
+    """The answer to `plan`."""
+
+    placements: Annotated[list[Placement], "VMs that would start on another node."]
+    owed: Annotated[list[Unplaced], "VMs that no node could take."]
+    frozen: Annotated[list[Frozen], "VMs about which the cluster makes no decisions."]
+    quorate: Annotated[bool, "Whether the other nodes would have a quorum. Without one, nothing starts."]
+
+
+class Accepted(TypedDict):
+    """The answer to a request about a VM or a node."""
+
+    node: Annotated[int | None, "Id of the VM's node, or of its target node."]
+
+
+class MayStart(TypedDict):
+    """The answer to `may-start`."""
+
+    may: Annotated[bool, "Whether the VM may start on this node now."]
+    why: Annotated[str, "Why the VM must not start, or an empty string."]
