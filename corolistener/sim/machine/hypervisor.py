@@ -171,8 +171,7 @@ class Hypervisor(EventSource):
                 return Outcome(Result.DONE)
             case MarkVm(generation=generation) if instance is not None:
                 if "vm-mark-lost" not in self.faults:
-                    instance.generation, instance.labelled = generation, action.suspended == Pause.USER.value
-                    instance.noted = action.suspended == Pause.NODE.value
+                    instance.mark(generation, action.suspended, self.heap.now)
             case MigrateVm():
                 return self._migrated(action, instance)
             case ShutDownVm() if instance is not None:

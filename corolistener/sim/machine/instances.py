@@ -28,6 +28,7 @@ class Instance:
     - `labelled`: True if the instance is marked as suspended by its user.
     - `noted`: True if the instance is marked as suspended by its node.
     - `let_go`: True if the user has made the VM unmanaged.
+    - `adopted_at`: when a call wrote the first generation on the instance.
     """
 
     vm: Vm
@@ -41,6 +42,13 @@ class Instance:
     let_go: bool = False
     since: int = 0
     ending: bool = False
+    adopted_at: int = 0
+
+    def mark(self, generation: int, suspended: str, now: int) -> None:
+        """Write the label."""
+        if generation and not self.generation:
+            self.adopted_at = now
+        self.generation, self.labelled, self.noted = generation, suspended == Pause.USER.value, suspended == Pause.NODE.value
 
     def observed(self, hidden: bool = False) -> ObservedInstance:
         why = "its metadata says manage no" if self.let_go else "the settings say so" if hidden else ""

@@ -222,10 +222,17 @@ class VmChecker(VmRule):
                     told = max(
                         each.since,
                         self.records.back.get(machine.id, 0),
+                        self._known_by_label_since(each),
                         self.vm_world.nodes[machine.id].hypervisor.able_at,
                     )
                     if machine.id not in self.records.away and self.world.heap.now > told + NEWS_MS:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
+
+    def _known_by_label_since(self, each: Interval) -> int:
+        """Return when the label was written, if nothing else tells the node's daemon that the VM is managed; otherwise 0."""
+        instance = identity.instance_of(self.vm_world, each.node, each.vm)
+        ledger = self.world.daemons[each.node].pump.core.state.replica.ledger
+        return instance.adopted_at if instance is not None and ledger.row_of(instance.vm) is None else 0
 
     def _never_managed(self, node: NodeId, name: VmName) -> bool:
         """Return whether the instance exists and its VM has never been in any ledger."""
