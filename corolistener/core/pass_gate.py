@@ -1,5 +1,6 @@
 """Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (docs/decisions/0012)."""
 
+from corolistener.core.ledger import adopted
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Action, FeedWatchdog, Multicast, Record
@@ -30,7 +31,7 @@ from corolistener.core.protocol.messages import (
     Term,
 )
 from corolistener.core.state import State
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 UNELECTING = (
     Heartbeat,
@@ -66,14 +67,16 @@ def changes_nothing(s: State, event: Event) -> bool:
     """Return whether the event is quiet, which means that it needs no full pass.
 
     Nearly all events are quiet:
-    - timer ticks and heartbeats;
+    - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption;
     - the completion of a watchdog feed, or of storing a definition;
     - inventories, unless this node is the acting master;
     - new placements that arrive during a ledger write, because a full pass follows that write anyway.
     """
     match event:
-        case TimePassed() | Speaking() | Delivered(message=Heartbeat()):
+        case TimePassed() | Speaking():
             return True
+        case Delivered(sender=sender, message=Heartbeat()):
+            return not _awaits_store(s, sender)
         case Delivered(message=Definition()):
             return not s.instances.waiting and not s.definitions.to_multicast
         case Delivered(message=Inventory()):
@@ -87,6 +90,11 @@ def changes_nothing(s: State, event: Event) -> bool:
         case _:
             pass
     return False
+
+
+def _awaits_store(s: State, node: NodeId) -> bool:
+    """Return whether this master waits until the member has stored a VM that was adopted in an earlier term."""
+    return s.role.acting and node in s.planning.unread and bool(adopted.inherited(s, node))
 
 
 def _awaits_start_order(s: State) -> bool:

@@ -7,7 +7,7 @@ from test_invariants import GONE, ME, NOW, OTHER, ROW, acting
 
 from corolistener.core.fencing import agents, proofs
 from corolistener.core.fencing.evidence import Attempt
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import adopted, replication
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version
@@ -152,3 +152,13 @@ def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
     agents.cancel_for_returned(s)
     assert s.out.take() == []
+
+
+@pytest.mark.parametrize(("terms", "changes", "stored"), [(0, 0, False), (0, 1, True), (1, 0, False), (1, 9, False)])
+def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, changes: int, stored: bool) -> None:
+    """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
+    s = acting().state
+    at = s.replica.version
+    s.replica.ledger.take(Rows(placed=(adopted.marked(s, replace(ROW, node=GONE, generation=1)),)))
+    s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)
+    assert bool(adopted.unstored(s, GONE)) is not stored

@@ -17,7 +17,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "a broken node starves its watchdog": [(Broken, "quiet", property(lambda self: False))],
     "a blank node names its VMs before it could write anything": [
         (unlisted, "named", lambda s: True),
-        (adopted, "unstored", lambda s, node: False),
+        (adopted, "unstored", lambda s, node: []),
     ],
     "a new node suspends VMs that no ledger knows": [(unlisted, "unknown", lambda s, name: False)],
     "corosync may run with more than the file says": [(LocalFile, "bump_version", lambda *_: None)],

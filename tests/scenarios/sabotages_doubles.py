@@ -22,5 +22,5 @@ DOUBLES: dict[str, list[tuple[Any, str, Any]]] = {
         (reconciler, "abandoned", lambda s, now: s.lease.ever_held and abandonment.abandoned(s, now))
     ],
     "a new daemon believes that its instances stay suspended": [(Instances, "listed", _believes_the_list)],
-    "a timeout proves a node off that has not stored an adoption": [(adopted, "unstored", lambda s, node: False)],
+    "a timeout proves a node off that has not stored an adoption": [(adopted, "unstored", lambda s, node: [])],
 }

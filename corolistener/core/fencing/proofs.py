@@ -71,7 +71,7 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
     weak = s.replica.ledger.known[node].weak
-    return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), adopted.unstored(s, node))
+    return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), bool(adopted.unstored(s, node)))
 
 
 def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
@@ -115,10 +115,16 @@ def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
 
 
 def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
-    """Return whether the ledger has no VMs on the node, or the node's complete inventory shows its managed VMs as suspended."""
+    """Return whether the ledger has no VMs on the node, or the node's complete inventory shows its managed VMs as suspended.
+
+    A daemon that does not know of an adoption may omit the VM from its inventory, although the VM runs.
+    """
     rows = s.replica.ledger
     if not rows.at.get(node):
         return True
+    omitted = (row for row in adopted.unstored(s, node) if inventory.instance_of(row.vm) is None)
+    if not all(member_reports.knows(s, row.vm.name, node) for row in omitted):
+        return False
     mine = [each for each in inventory.instances if rows.row_of(each.vm) is not None]
     return inventory.complete and all(each.state is VmState.SUSPENDED for each in mine)
 

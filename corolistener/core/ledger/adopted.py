@@ -1,14 +1,15 @@
 """Tracks whether a node has stored that the cluster adopted one of its VMs (safety.md, rule 1).
 
 The node's next daemon process learns that from the row on its disk, or from the instance's label. Without both, it may take
-the VM for unmanaged, let it run without a lease, and feed the watchdog. Until one is known to be stored, the row has a mark.
+the VM for unmanaged, let it run without a lease, and feed the watchdog. Until one is known to be stored, the row has a mark,
+and neither a timeout nor a farewell that omits the VM is a proof (core/fencing/proofs).
 """
 
 import json
 from dataclasses import replace
 
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.rows import Placed, Version
+from corolistener.core.model.rows import Placed, Version, same_term
 from corolistener.ids import NodeId
 
 KEY = "adopted"
@@ -21,13 +22,38 @@ def marked(s: LedgerScope, row: Placed) -> Placed:
     return replace(row, later=((KEY, json.dumps([at.seq, at.term, at.index])),))
 
 
-def labelled(row: Placed) -> Placed:
-    """Return the row of a VM whose instance has a label."""
+def unmarked(row: Placed) -> Placed:
+    """Return the row of a VM whose node has stored the label or the row."""
     return replace(row, later=tuple(each for each in row.later if each[0] != KEY)) if row.later else row
 
 
-def unstored(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the node may have stored neither the row nor the label of one of its VMs."""
+def unstored(s: LedgerScope, node: NodeId) -> list[Placed]:
+    """Return the rows of the VMs for which the node may have stored neither the row nor the label.
+
+    Only a version of the adoption's own term shows that the row is stored. A later term may have been opened without the row.
+    """
     rows, heard = s.replica.ledger.placements, s.replica.heard.get(node, Version())
-    marks = (text for name in s.replica.ledger.at.get(node, ()) for key, text in rows[name].later if key == KEY)
-    return any([heard.seq, heard.term, heard.index] <= json.loads(text) for text in marks)
+    marks = ((rows[name], _mark(rows[name])) for name in s.replica.ledger.at.get(node, ()))
+    return [row for row, at in marks if at is not None and not (_in_term(at, heard) and heard.index > at.index)]
+
+
+def inherited(s: LedgerScope, node: NodeId) -> list[Placed]:
+    """Return the rows on this node that were marked in an earlier term. The current term has contained them from its start."""
+    rows = s.replica.ledger.placements
+    marks = ((rows[name], _mark(rows[name])) for name in s.replica.ledger.at.get(node, ()))
+    return [row for row, at in marks if at is not None and row.node == node and not _in_term(at, s.replica.version)]
+
+
+def has_term(s: LedgerScope, node: NodeId) -> bool:
+    """Return True if the member has reported that it has stored the start of the current term."""
+    return same_term(s.replica.acks.get(node, Version()), s.replica.version)
+
+
+def _mark(row: Placed) -> Version | None:
+    """Return the version in the row's mark, or None. An instance of a later generation has had a label since its start."""
+    text = dict(row.later).get(KEY) if row.later and row.generation == 1 else None
+    return Version(*json.loads(text)) if text is not None else None
+
+
+def _in_term(at: Version, other: Version) -> bool:
+    return (at.seq, at.term) == (other.seq, other.term)

@@ -86,6 +86,7 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
             for report in peer.inventory.edited:
                 _edited(draft, node, report)
             _ended(draft, node, peer)
+            _stored(draft, node)
         if len(draft.placed) + len(draft.forgotten) == before and node not in draft.again:
             s.planning.unread.discard(node)
     _thaw(draft)
@@ -202,7 +203,7 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed
         return replace(row, on=True, frozen=f"was started by hand on node {node}")
     if node not in row.holders:
         return row
-    row = adopted.labelled(row) if report.generation else row
+    row = adopted.unmarked(row) if report.generation else row
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
@@ -238,6 +239,15 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
         row = draft.named(name)
         if row is not None and row.node == node and member_reports.vacant(s, row):
             draft.forget(row, "it was undefined")
+
+
+def _stored(draft: Draft, node: NodeId) -> None:
+    """Remove the marks of adoptions from earlier terms, once their node has stored the current term (core/ledger/adopted)."""
+    for marked in adopted.inherited(draft.s, node):
+        if not adopted.has_term(draft.s, node):
+            draft.again.add(node)
+        elif (row := draft.named(marked.vm.name)) is not None:
+            draft.place(adopted.unmarked(row))
 
 
 def _thaw(draft: Draft) -> None:
