@@ -69,7 +69,7 @@ def _announcements(s: State, now: Instant) -> Deadlines:
     """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master must not readmit a
     quarantined node while corosync.conf is being changed."""
     mastership.say(s, now)
-    return (s.role.farewell_at,)
+    return s.role.farewell_at, s.departure.adoption_until
 
 
 def _ledger(s: State, now: Instant) -> Deadlines:

@@ -315,7 +315,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     `held` is True if this node may still hold a duty of the master, such as the service.
     """
     still = not held and (watchdog.suspended(s) or watchdog.all_exempt(s, now)) and not image_locks.leaves_locks(s)
-    still = still and (departure.told_at_rest(s) or not unlisted.named(s))
+    still = still and (departure.told_at_rest(s) or not unlisted.named(s)) and not departure.awaits_adoption(s, now)
     if _blind(s):
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())

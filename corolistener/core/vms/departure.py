@@ -10,6 +10,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceRequest
+from corolistener.core.vms import rogues, unlisted
 from corolistener.core.vms.instance import SHUT_DOWN_MS
 from corolistener.core.vms.reconciler import EMPTYING_MS
 from corolistener.core.vms.scope import VmsScope
@@ -80,6 +81,22 @@ def told_at_rest(s: VmsScope) -> bool:
     foreign = {name for name, instance in s.instances.vms.items() if instance.foreign}
     states = [each.state for each in told.instances if rows.row_of(each.vm) or each.vm.name not in foreign] if told else []
     return told is not None and told.complete and all(state is VmState.SUSPENDED for state in states)
+
+
+def awaits_adoption(s: VmsScope, now: Instant) -> bool:
+    """Return True if the farewell must wait, because the master may be adopting a VM that this node has reported.
+
+    The instance must be destroyed if the VM is adopted, and kept otherwise (core/vms/image_locks). Call this only when the node
+    is otherwise ready to leave. The wait lasts at most one lease duration: a ring that delays the row for longer has changed.
+    """
+    if not s.quorate or s.replica.ledger.panic is not None or not unlisted.named(s) or len(s.group.ring_nodes) < 2:
+        return False
+    there = (each for each in s.instances.vms.values() if each.state is not None and not each.unmanaged)
+    if not any(rogues.unheard(s, each, s.replica.ledger.row_of(each.vm)) for each in there):
+        return False
+    if s.departure.adoption_until is None:
+        s.departure.adoption_until = Instant(now + s.config.timing.lease_ms)
+    return now < s.departure.adoption_until
 
 
 def needed(s: VmsScope, now: Instant) -> bool:

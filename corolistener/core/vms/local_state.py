@@ -41,3 +41,5 @@ class Leaving:
     """When this node began to delay its leave, because other leaving nodes still need its votes for quorum."""
     ask_at: Instant = Instant(0)
     """The earliest time at which this leaving node repeats its request to enter maintenance."""
+    adoption_until: Instant | None = None
+    """Until when this node delays its farewell, because the master may be adopting one of its VMs."""
