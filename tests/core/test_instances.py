@@ -10,7 +10,16 @@ from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
-from corolistener.core.vms.instance import CRASHES_MS, SHUT_DOWN_MS, Instance, Operation, Target
+from corolistener.core.vms.instance import (
+    CRASHES_MS,
+    LOCKED_MOST,
+    LOCKED_MS,
+    SHUT_DOWN_MS,
+    STARTS_MOST,
+    Instance,
+    Operation,
+    Target,
+)
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
 from corolistener.core.vms.targets import target_of
@@ -277,3 +286,26 @@ def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:
         instances.gone(VM.name, True, Instant(T0 + after), TIMING)
         assert inventory(instances, Ledger(), NodeId(1)).ended == ended
         assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
+
+
+def counted_after(it: Instance, result: Result) -> int:
+    """Let one start fail, and return the number of failures that count toward giving the VM up."""
+    it.begin(Ticket(1), Operation.START, 3)
+    it.end(Outcome(result, "why"), T0, TIMING)
+    return it.failures - it.locked
+
+
+def test_a_locked_image_is_tried_often_and_counts_only_when_it_lasts() -> None:
+    it = instance()
+    for _ in range(LOCKED_MOST):
+        assert counted_after(it, Result.LATER) == 0
+        assert T0 < it.retry_at <= T0 + LOCKED_MS
+    assert [counted_after(it, Result.LATER) for _ in range(STARTS_MOST)] == [1, 2, 3]
+
+
+@pytest.mark.parametrize(("result", "counted"), [(Result.FAILED, 1), (Result.REFUSED, STARTS_MOST)])
+def test_other_failures_count_as_usual_after_a_locked_image(result: Result, counted: int) -> None:
+    it = instance()
+    for _ in range(5):
+        counted_after(it, Result.LATER)
+    assert counted_after(it, result) == counted

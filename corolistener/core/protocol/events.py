@@ -116,6 +116,7 @@ class Result(Enum):
     REFUSED = "refused"
     """Retrying on this node cannot help: corosync would not start with this corosync.conf, or this node cannot run this VM."""
     LATER = "later"
+    """The action failed for a reason that passes: a hook says so, or another process has locked an image of the VM."""
     TIMED_OUT = "timed-out"
     SUPERSEDED = "superseded"
 

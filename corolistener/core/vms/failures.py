@@ -100,7 +100,7 @@ def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
         instance.elsewhere = row.generation
         s.instances.turn += 1
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)
-    starts = instance.failures if instance.failing and instance.state is None else 0
+    starts = instance.failures - instance.locked if instance.failing and instance.state is None else 0
     if instance.crashes >= CRASHES_MOST or starts >= STARTS_MOST:
         instance.exhausted = row.generation
         s.instances.turn += 1

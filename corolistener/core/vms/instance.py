@@ -40,6 +40,9 @@ class Operation(Enum):
 CRASHES_MOST, STARTS_MOST = 3, 3
 """A node stops restarting a VM after `CRASHES_MOST` crashes within `CRASHES_MS`, or after `STARTS_MOST` failed starts."""
 CRASHES_MS = 600_000
+LOCKED_MOST, LOCKED_MS = 40, 5000
+"""This number of starts that fail on the lock of an image do not count toward `STARTS_MOST`, and are at most `LOCKED_MS` apart.
+Every other node would fail on the same lock, and the VM's former node may release it at any moment."""
 SHUT_DOWN_MS = 60_000
 """How long a guest may take to shut down (ms)."""
 CAUSE_MS = 3000
@@ -66,6 +69,7 @@ class Instance:
     - `crashes`: the number of crashes since `crashed_at`.
     - `crash_unreported`, `pause_unreported`: True if the last crash, or the last pause, is not logged yet.
     - `why`: why the last operation failed.
+    - `locked`: how many of the `failures` were starts that found an image locked, up to `LOCKED_MOST`.
     - `exhausted`: the generation in which this node gave up starting the VM. The master may then place the VM elsewhere.
 
     Pauses:
@@ -146,6 +150,7 @@ class Instance:
     marks: int = 0
     unheard: bool = False
     fresh: int = 0
+    locked: int = 0
 
     @property
     def reported(self) -> tuple[object, ...]:
@@ -210,7 +215,7 @@ class Instance:
     def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
         self.doubt = self.doubt or self.risky
         if operation is not self.operation:
-            self.failures = 0
+            self.failures = self.locked = 0
         if operation is Operation.START:
             self.ended_at, self.assumed = None, False
         self.ours = self.ours or operation is Operation.SUSPEND
@@ -230,7 +235,7 @@ class Instance:
                 if self.operation is Operation.MIGRATE:
                     self.tried = None  # the migration did not begin
             case Result.DONE:
-                self.failures, self.retry_at, self.doubt = 0, now, False
+                self.failures, self.locked, self.retry_at, self.doubt = 0, 0, now, False
                 self._done()
                 if self.operation is Operation.MARK:
                     self.marks += 1  # the counter is reset when the hypervisor reports the label
@@ -240,10 +245,18 @@ class Instance:
                 self.stuck, self.retry_at = outcome.why or outcome.result.value, now
                 self.doubt = self.doubt or outcome.result is Result.TIMED_OUT
             case _:
-                self.why = outcome.why or outcome.result.value
-                self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)
-                self.failures = max(self.failures + 1, STARTS_MOST if outcome.result is Result.REFUSED else 0)
-                self.retry_at = Instant(now + timing.pause_ms(1 if self.operation is Operation.SUSPEND else self.failures))
+                self._failed(outcome, now, timing)
+
+    def _failed(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
+        self.why = outcome.why or outcome.result.value
+        self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)
+        self.failures = max(self.failures + 1, self.locked + STARTS_MOST if outcome.result is Result.REFUSED else 0)
+        if outcome.result is Result.LATER and self.locked < LOCKED_MOST:
+            self.locked += 1
+            pause_ms = min(timing.pause_ms(self.locked), LOCKED_MS)
+        else:
+            pause_ms = timing.pause_ms(1 if self.operation is Operation.SUSPEND else self.failures - self.locked)
+        self.retry_at = Instant(now + pause_ms)
 
     def _done(self) -> None:
         self.unsure = self.unsure and self.operation is Operation.MARK
@@ -312,7 +325,7 @@ class Instance:
 
     def asked_again(self) -> None:
         """Forget earlier failures and back-offs, because a new placement starts a new attempt."""
-        self.exhausted = self.crashes = self.failures = self.pauses = self.elsewhere = 0
+        self.exhausted = self.crashes = self.failures = self.locked = self.pauses = self.elsewhere = 0
         self.why, self.retry_at, self.again_at = "", Instant(0), Instant(0)
 
     def next(self, target: Target, generation: int, now: Instant) -> Operation | None:

@@ -245,4 +245,4 @@ def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Tim
         instance.ended = True
         if instance.assumed:
             instance.crashes -= 1
-            instance.failures, instance.why = 0, ""
+            instance.failures, instance.locked, instance.why = 0, 0, ""

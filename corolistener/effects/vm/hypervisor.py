@@ -456,6 +456,8 @@ class Hypervisor:
         except Fault as error:
             if isinstance(action, StartVm) and error.code in operations.HOPELESS:
                 return Outcome(Result.REFUSED, str(error))
+            if isinstance(action, StartVm) and operations.is_locked(error.code, str(error)):
+                return Outcome(Result.LATER, str(error))
             raise EffectError(kind, str(error)) from error
         for fact, why in outcome.facts:
             if fact in FACTS:

@@ -66,6 +66,8 @@ HOPELESS = frozenset(
 )
 """libvirt's permanent errors: this node cannot start this definition, and retries do not help. Other errors
 may be transient."""
+LOCKED = re.compile(r'Failed to get (shared )?"[a-z ]+" lock|Failed to lock byte')
+"""Matches QEMU's error messages for an image that another process has locked."""
 ABSENT = Outcome(Result.DONE, facts=(("absent", "yes"),))
 DONE = Outcome(Result.DONE)
 
@@ -101,6 +103,11 @@ class Call:
 def is_other(domain: Domain, uuid: str) -> bool:
     """Whether the domain's UUID differs from `uuid`. Returns False if `uuid` is '' (unknown)."""
     return bool(uuid) and domain.UUIDString() != uuid
+
+
+def is_locked(error_code: int, why: str) -> bool:
+    """Whether a start failed on the lock of an image: QEMU's own lock, or that of a lock manager ("resource busy")."""
+    return error_code == libvirt.VIR_ERR_RESOURCE_BUSY or LOCKED.search(why) is not None
 
 
 def active(domain: Domain | None) -> bool:

@@ -24,6 +24,7 @@ from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Job, VmAction, 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
 True, the function returns the hypervisor even then."""
+LOCKED = 'Failed to get "write" lock: is another process using the image?'
 
 
 class Hypervisor(EventSource):
@@ -163,7 +164,7 @@ class Hypervisor(EventSource):
         match action:
             case StartVm() | ResumeVm():
                 if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
-                    return Outcome(Result.FAILED, why)
+                    return Outcome(Result.LATER if why == LOCKED else Result.FAILED, why)
             case SuspendVm():
                 self._suspend(name, instance)
             case StopVm():
@@ -191,7 +192,7 @@ class Hypervisor(EventSource):
         if instance is None and not vm.storages <= self.storages:
             return f"cannot access storage {min(vm.storages - self.storages)}"
         if instance is None and self.locked(vm):
-            return 'Failed to get "write" lock: is another process using the image?'
+            return LOCKED
         if instance is None:
             instance = self.instances[vm.name] = Instance(vm, making=True)
         if instance.making:

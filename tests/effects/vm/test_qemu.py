@@ -306,7 +306,7 @@ def test_why_a_vm_does_not_start(pair: tuple[Qemu, Qemu]) -> None:
         async with opened(one), opened(two):
             vm = await running(one, "web")
             outcome = await two.start(vm)
-            assert outcome.result is Result.FAILED
+            assert outcome.result is Result.LATER
             assert 'Failed to get "write" lock' in outcome.why
             assert "\n" not in outcome.why
             await two.see(vm, None)
