@@ -90,6 +90,24 @@ def test_an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not() -> None:
         assert overlay in n1.hypervisor.virsh("domblklist", "www")
 
 
+@pytest.mark.skipif(shutil.which("qemu-img") is None, reason="libvirt needs qemu-img (qemu-utils) for a stopped VM's snapshot")
+def test_a_vm_starts_from_a_snapshot_that_was_taken_while_it_was_stopped() -> None:
+    with vms(timers=CALM, fencing=PATIENT) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        n1.cli("vm", "stop", "web", "--force")
+        n3.hypervisor.virsh("snapshot-create-as", "web", "one", "--disk-only", "--no-metadata")
+        n1.cli("vm", "start", "web")
+        assert disks(n3) == [f"{SHARED}/web.one"]
+
+        n1.cli("vm", "stop", "web", "--force")
+        n3.hypervisor.virsh("snapshot-create-as", "web", "two", "--disk-only")
+        await_text(n1, "web.two")
+        await_lost(n1, n3)
+        n1.cli("vm", "start", "web", "--on", "n2")
+        assert disks(n2) == [f"{SHARED}/web.two"]
+
+
 def test_an_edit_while_the_daemon_is_down_is_kept() -> None:
     with vms(timers=CALM, fencing=PATIENT) as made:
         n1, _, n3 = made.cluster.nodes
