@@ -229,6 +229,11 @@ def _edited(
             assert_never(change)
 
 
+def unlabelled(why: str) -> str:
+    """Return the reason for a refused push without the place in the file, for a file that no operator has written."""
+    return re.sub(rf"^{PUSHED}(:\d+)?: ", "", why)
+
+
 def _with_added(text: bytes, nodes: tuple[AddNode, ...], base: Cluster, path: str) -> bytes:
     taken = {int(node.id) for node in base.nodes}
     for node in nodes:

@@ -1,13 +1,12 @@
 """Applies a command's own edit of corosync.conf to all nodes, also if a takeover changes the file at the same time."""
 
 import base64
-import re
 import time
 from collections.abc import Callable
 from typing import Any
 
 from corolistener.cli.common import session, waiting
-from corolistener.confchange.apply import PUSHED
+from corolistener.confchange.apply import unlabelled
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.wire.answers.changes import Changed
@@ -36,5 +35,5 @@ def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = 
         except RequestRefused as refused:
             overtaken = refused.code == "refused" and file.present().id.version > base.id.version
             if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
-                raise RequestRefused(refused.code, re.sub(rf"^{PUSHED}(:\d+)?: ", "", refused.why)) from None
+                raise RequestRefused(refused.code, unlabelled(refused.why)) from None
         time.sleep(waiting.POLL_S)

@@ -1,8 +1,11 @@
 """Carries out the requests `expected`, `votes`, `reload` and `kill`. core/status/vote_plans decides what is allowed."""
 
+import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from corolistener.confchange.apply import PUSHED, unlabelled
 from corolistener.core.model.edits import Change, PushText
 from corolistener.core.status import vote_plans
 from corolistener.core.status.roster import Roster
@@ -24,6 +27,11 @@ from corolistener.wire.control.cman import kill_reason_in, votes_in
 
 WAIT_S = 25.0
 """Seconds that a request waits for the other nodes."""
+AGAIN_S = 0.2
+STORED_S = 2.0
+"""Seconds after which an unknown corosync.conf is taken for a manual edit."""
+TAKEOVER = ("busy", "master-changed", "no-master")
+"""The codes of refusals that end when a new master has settled."""
 
 Progress = Callable[[Frame], None]
 
@@ -46,16 +54,38 @@ class VoteRequests:
 
         Returns the answer to the last transaction. Raises RequestRefused.
         """
-        answer: Changed = {"version": self.changeable().config.version}
-        for _ in vote_plans.steps(self.changeable(), wanted):
-            roster, text = await self._in_force()
+
+        def step(roster: Roster, text: bytes) -> bytes | None:
             # Plan again before each step, because nodes may have been lost meanwhile.
             for node, votes in vote_plans.steps(roster, wanted)[:1]:
                 progress({"code": "votes", "node": node, "votes": votes})
-                # Keep config_version unchanged: the master then rejects this file as stale if another change came first.
-                answer = await self._change(PushText(with_node_edited(text, node, {"quorum_votes": str(votes)})), progress)
+                return with_node_edited(text, node, {"quorum_votes": str(votes)})
+            return None
+
+        answer: Changed = {"version": self.changeable().config.version}
+        for _ in vote_plans.steps(self.changeable(), wanted):
+            answer = await self._edit(step, progress)
         roster = self._node.core.roster()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
+
+    async def _edit(self, edit: Callable[[Roster, bytes], bytes | None], progress: Progress) -> Changed:
+        """Put the result of `edit` into force, unless it is None. Raises RequestRefused.
+
+        `edit` keeps config_version, so the master refuses the file if another change came first, such as the swap of priorities
+        after a takeover. `edit` is then applied to the new file.
+        """
+        end = time.monotonic() + WAIT_S
+        while True:
+            roster, text = await self._in_force()
+            if (edited := edit(roster, text)) is None:
+                return {"version": roster.config.version}
+            try:
+                return await self._change(PushText(edited), progress)
+            except RequestRefused as refused:
+                overtaken = refused.code == "refused" and self._node.core.roster().config != roster.config
+                if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
+                    raise RequestRefused(refused.code, unlabelled(refused.why)) from None
+            await asyncio.sleep(AGAIN_S)
 
     async def _in_force(self) -> tuple[Roster, bytes]:
         """Wait until all members have the latest corosync.conf and ledger, then return the node list and the file's text."""
@@ -65,6 +95,8 @@ class VoteRequests:
         roster, file = self.changeable(), self._node.config_file.versions
         cluster, text = await detached(file.load)
         if cluster.id != roster.config:
+            if await until(self._node.stepped, lambda: self._node.core.roster().config != roster.config, STORED_S):
+                return await self._in_force()  # the daemon was storing the next version
             raise RequestRefused(
                 "refused", f"{file.path} differs from the cluster's current version: see `corolistener config diff`"
             )
@@ -81,12 +113,18 @@ class VoteRequests:
         """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
         votes = votes_in(request.args)
         answer = await self.assign(vote_plans.for_expected(self.changeable(), votes), request.progress)
+
+        def stated(_: Roster, text: bytes) -> bytes | None:
+            # quorum.expected_votes overrides the sum of the votes in the nodelist, so this key must be updated too.
+            document = parse(text)
+            entry = document.entry("quorum.expected_votes")
+            if entry is None or entry.value in ("0", str(votes)):
+                return None
+            return replace_value(document, entry, str(votes)).to_bytes()
+
         roster, text = await self._in_force()
-        document = parse(text)
-        entry = document.entry("quorum.expected_votes")
-        # quorum.expected_votes overrides the sum of the votes in the nodelist, so this key must be updated too.
-        if entry is not None and entry.value not in ("0", str(votes)):
-            answer |= await self._change(PushText(replace_value(document, entry, str(votes)).to_bytes()), request.progress)
+        if stated(roster, text) is not None:
+            answer |= await self._edit(stated, request.progress)
         elif roster.expected != votes:  # `corosync-quorumtool -e` has raised the expected votes
             await _corosync(partial(membership.set_expected, votes))
         return answer
@@ -99,7 +137,10 @@ class VoteRequests:
         if cluster.id.version <= (version := self._node.status().agreed.version):
             why = f"{file.path} has config_version {cluster.id.version}, and {version} is in force"
             raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
-        return await self._change(PushText(text), request.progress)
+        try:
+            return await self._change(PushText(text), request.progress)
+        except RequestRefused as refused:
+            raise RequestRefused(refused.code, refused.why.replace(f"{PUSHED}:", f"{file.path}:", 1)) from None
 
     @verb("kill")
     async def _kill(self, request: Request) -> None:

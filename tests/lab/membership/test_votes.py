@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 
 from corolistener.client import connect_admin
-from lab.cluster import Cluster, Node, daemon_argv
+from lab.cluster import SEED, Cluster, Node, daemon_argv
 from lab.conftest import MakeCluster
 from lab.machine import LIMIT_S
-from lab.stories import FENCING, QUICK, in_force, noted, nothing, put, refused, settled, status
+from lab.stories import CALM, FENCING, QUICK, in_force, noted, nothing, put, refused, runtime_versions, settled, status
 from lab.waiting import wait_for
 
 OLD = Path(__file__).parents[2] / "cli/cluster.conf"
@@ -143,3 +143,24 @@ def test_kill_stops_before_it_costs_the_quorum_unless_it_is_forced(make_cluster:
     wait_for(lambda: column(n1, "type") == "MMX", "only the first node is removed")
     assert n1.cli("kill", "n2", "--force").stdout == "n2 is removed from the ring\n"
     wait_for(lambda: nothing(n1) and not n1.quorate(), "the last node has released everything")
+
+
+def test_expected_during_a_takeover(make_cluster: MakeCluster) -> None:
+    """The request waits behind the swap of the priorities, which outdates the file that the request was based on."""
+    cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
+    n2, n4, n8 = cluster.nodes
+    settled(cluster, n4)
+    hook = n2.path("/etc/corolistener/service")
+    gate = '[ "$1" != start ] || for _ in $(seq 600); do [ ! -e /tmp/go ] || break; sleep 0.1; done\n'
+    hook.write_text(hook.read_text().replace("\n", f"\n{gate}", 1))
+    n4.stop_daemon()
+    n4.stop_corosync()
+    wait_for(lambda: runtime_versions(n8).keys() == {2, 8} and status(n8)["master"] == 2, "n4 has left")
+    with n8.popen(daemon_argv("expected", "2"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as asking:
+        said = asking.stdout.readline()
+        n2.path("/tmp/go").touch()
+        said += asking.communicate(timeout=120)[0]
+    assert asking.returncode == 0, said
+    text = in_force(cluster, n2.config_version(), [n2, n8])
+    assert re.findall(rb"prio: (\d+)", text) == [b"100", b"99", b"98"]
+    assert b"expected_votes: 2" in text
