@@ -1,4 +1,4 @@
-"""What `corolistener -l` may import, because imports are most of its cost (behaviour/corolistener.md, `corolistener -l`)."""
+"""What `corolistener -l` may import, because imports are most of its cost."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Gives real-time priority to the two programs of a restart before their imports (decisions/0007).
+"""Gives real-time priority to the two programs of a restart before their imports (design.md#event-loop).
 
 The other nodes wait only restart_ms for the next daemon process. On a busy host, the imports alone take longer than that at
 ordinary priority. So this module imports almost nothing.

@@ -1,4 +1,4 @@
-"""Decides whether one node's corosync.conf must give way to the file of the other nodes (decisions/0044). Pure functions."""
+"""Decides whether one node's corosync.conf must give way to the file of the other nodes (design.md#reloads). Pure functions."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety.md, rule 10).
+"""After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety rule 10).
 
 A broken node feeds the watchdog while all VMs are confirmed suspended. It ignores all messages from members, because such a
 message may have caused the violation. If such a message reaches every node, all VMs are suspended and no node is reset.

@@ -231,7 +231,7 @@ class Core(Questions):
         """After an invariant violation, stop making decisions and return the actions that release everything.
 
         The node suspends all its VMs, whatever state was last reported for them. From then on it only keeps them suspended
-        (core/broken; safety.md, rule 10).
+        (core/broken; safety rule 10).
         """
         s = self.state
         least, disarmed = abandonment.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming

@@ -1,4 +1,4 @@
-"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (docs/decisions/0012)."""
+"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (design.md#passes)."""
 
 from corolistener.core.ledger import adopted
 from corolistener.core.model.reports import Inventory

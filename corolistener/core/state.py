@@ -1,4 +1,4 @@
-"""`State` holds all data of one core. The core's packages do not import it: each sees only its scope (decisions/0020)."""
+"""`State` holds all data of one core. The core's packages do not import it: each sees only its scope (design.md#rooms)."""
 
 from dataclasses import dataclass
 

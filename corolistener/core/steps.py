@@ -30,7 +30,7 @@ def _departure(s: State, now: Instant) -> Deadlines:
 
 def _membership(s: State, now: Instant) -> Deadlines:
     """Maintain the view and the lease. This step runs before all steps that need the lease. As a result, the heartbeat is also
-    sent before any long message of those steps (safety.md, rule 5)."""
+    sent before any long message of those steps (safety rule 5)."""
     if not s.group.joined:
         return ()
     if s.role.farewell_at is None:

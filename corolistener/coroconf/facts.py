@@ -1,6 +1,6 @@
 """The facts that corolistener needs from corosync.conf.
 
-The sections and keys follow the sample file in the project's specification: totem (cluster_name, config_version), quorum
+The sections and keys follow VMmanager's sample corosync.conf: totem (cluster_name, config_version), quorum
 (expected_votes, two_node), ihttpd (count, port0 ...) and nodelist.node (ring0_addr ..., nodeid, name, prio, replication). Some
 of these are not corosync's own keys, which is harmless because corosync ignores unknown keys.
 """

@@ -26,7 +26,7 @@ class NodeSpec:
     replication: bool | None = None
 
     def pairs(self) -> list[tuple[str, str]]:
-        """Return the node's keys and values, ordered as in the sample corosync.conf of the project's specification."""
+        """Return the node's keys and values, ordered as in VMmanager's sample corosync.conf."""
         pairs = [(f"ring{link}_addr", address) for link, address in enumerate(self.addresses)]
         pairs.append(("nodeid", str(self.nodeid)))
         if self.name:

@@ -1,7 +1,7 @@
 """Finds settings that let two partitions be quorate at once, or let a partition be quorate without a majority of all votes.
 
-corolistener never acts in a partition without that majority, even if corosync reports the partition as quorate (docs/safety.md,
-"Rule 3"). So these settings do not have the intended effect, and most of them are errors.
+corolistener never acts in a partition without that majority, even if corosync reports the partition as quorate (safety
+rule 3). So these settings do not have the intended effect, and most of them are errors.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety.md, rule 4).
+"""`corolistener let-go`: cleans up after an exited daemon by releasing its cloud IP, locks and service (safety rule 4).
 
 systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
 over (daemon/process/restart_job). The command needs no settings, because the daemon has recorded in a file what must be

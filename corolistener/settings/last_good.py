@@ -1,4 +1,4 @@
-"""Saves the last valid settings, so that the daemon can start even if the settings file becomes unusable (safety.md, rule 4).
+"""Saves the last valid settings, so that the daemon can start even if the settings file becomes unusable (safety rule 4).
 
 The copy is stored in the state directory, together with the path of the settings file. Only root may read the copy, because it
 contains passwords of fence agents. The state and run directories are taken from the broken settings file if they can still be

@@ -23,7 +23,7 @@ def answer(status: "Status") -> "Table":
 
 
 def table(nodes: "list[Node]") -> str:
-    """Format the node table as specified in behaviour/corolistener.md. Rows are sorted by node id, and columns are
+    """Format the node table as VMmanager's own corolistener prints it. Rows are sorted by node id, and columns are
     right-aligned. A null value is shown as `?`."""
     values = sorted((node["id"], node["ip"], node["status"], node["role"], node["priority"]) for node in nodes)
     rows = [HEADS, *(tuple("?" if each is None else str(each) for each in row) for row in values)]

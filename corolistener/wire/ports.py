@@ -1,4 +1,4 @@
-"""The MessagePack packets that daemons exchange for their clients' ports and barriers (docs/decisions/0038).
+"""The MessagePack packets that daemons exchange for their clients' ports and barriers (design.md#ports).
 
 Newer versions may append fields to each structure.
 """

@@ -307,7 +307,9 @@ def parser() -> argparse.ArgumentParser:
     top.add_argument("--wait", type=float, default=0, metavar="S", help="wait up to S seconds until the machine is idle")
     top.add_argument("--no-store", action="store_true", help="takeover, idle: switch the store off, to see what it costs")
     top.add_argument("--json", action="store_true", help="print JSON instead of a table")
-    top.add_argument("--readme", action="store_true", help="also write the table into README.md")
+    top.add_argument(
+        "--readme", action="store_true", help="also write the table into docs/performance.md, and four rows into README.md"
+    )
     return top
 
 
@@ -334,7 +336,7 @@ def main() -> int:
     else:
         print(where, "", *lines(bench), sep="\n")
     if options.readme and whole:
-        place.write_readme(bench.figures, where)
+        place.write_pages(bench.figures, where)
     return 0 if whole else 1
 
 

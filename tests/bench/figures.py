@@ -68,7 +68,7 @@ def table(figures: Iterable[Figure]) -> list[str]:
 
 
 def markdown(figures: Sequence[Figure]) -> list[str]:
-    """Return a table for README.md."""
+    """Return a table for docs/performance.md."""
     rows = [HEADS, tuple("---:" if 1 <= at <= 4 else "---" for at in range(len(HEADS)))]
     rows += [figure.cells() for figure in figures]
     return ["| " + " | ".join(row) + " |" for row in rows]

@@ -61,7 +61,7 @@ def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
 
 
 def set_up(hosts: list[Host]) -> int:
-    """Make the cluster as README.md says. Return the number of commands."""
+    """Make the cluster as install.md says. Return the number of commands."""
     first, *others = hosts
     words, token = invitation(first.run(next(each for each in commands() if "init --yes" in each).split()).stdout)
     for each in others:

@@ -3,26 +3,35 @@
 import os
 import platform
 import re
+import statistics
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from lab.machine import CHECKOUT
 
-from bench.figures import Figure, markdown, notes
+from bench.figures import Figure, markdown, notes, number
 
 QUIET = 0.7
 """If the load average of the last minute is below this, the machine is free. A lab alone causes about 0.2."""
 TITLE = "## Figures"
+PAGE = "docs/performance.md"
+HEADLINES = (
+    "node killed, token 1000: SIGKILL → its VM runs elsewhere",
+    "node killed: quorum callback → address on the device",
+    "master killed: quorum callback → database writable",
+    "idle daemon, three nodes: proportional memory",
+    "idle daemon, three nodes: CPU over 60 s",
+)
+"""README.md shows the first four of these figures that the run has measured."""
 
 
 def here() -> str:
-    """Return date, processor, memory, system and load of this machine."""
+    """Return processor, memory, system and load of this machine."""
     model = re.search(r"^model name\s*:\s*(.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     total = re.search(r"^MemTotal:\s*(\d+)", Path("/proc/meminfo").read_text(), re.MULTILINE)
     system = re.search(r'^PRETTY_NAME="(.*)"$', Path("/etc/os-release").read_text(), re.MULTILINE)
     parts = [
-        time.strftime("%Y-%m-%d"),
         f"{os.cpu_count()} × {model[1] if model else platform.machine()}",
         f"{int(total[1]) / 1048576:.0f} GB" if total else "",
         system[1] if system else "",
@@ -47,13 +56,13 @@ def quiet(wait_s: float, progress: Callable[[str], None]) -> None:
 
 
 def section(figures: Sequence[Figure], where: str) -> str:
-    """Return the section for README.md."""
+    """Return the section for PAGE."""
     below = [f"{each}  " for each in notes(figures)]
     return "\n".join([TITLE, "", f"`scripts/bench` on {where}.", "", *markdown(figures), "", *below]).rstrip() + "\n"
 
 
 def put(text: str, section: str) -> str:
-    """Return README.md with this section instead of the old one, or at the end."""
+    """Return the page with this section instead of the old one, or at the end."""
     old = re.search(rf"^{TITLE}\n.*?(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
     if old is None:
         return f"{text.rstrip()}\n\n{section}"
@@ -61,7 +70,17 @@ def put(text: str, section: str) -> str:
     return text[: old.start()] + section + (f"\n{rest}" if rest else "")
 
 
-def write_readme(figures: Sequence[Figure], where: str) -> None:
-    """Write the figures into README.md."""
-    path = CHECKOUT / "README.md"
-    path.write_text(put(path.read_text(), section(figures, where)))
+def headlines(figures: Sequence[Figure]) -> str:
+    """Return the section for README.md."""
+    measured = {figure.name: figure for figure in figures}
+    shown = [measured[name] for name in HEADLINES if name in measured][:4]
+    rows = [f"| {each.name} | {number(statistics.median(each.values))} {each.unit} |" for each in shown]
+    intro = f"Medians from the run in [{PAGE}]({PAGE}), which has the machine, the method and all other figures."
+    return "\n".join([TITLE, "", intro, "", "| figure | median |", "| --- | ---: |", *rows]) + "\n"
+
+
+def write_pages(figures: Sequence[Figure], where: str, top: Path = CHECKOUT) -> None:
+    """Replace the figures in PAGE and README.md, so that both show the same run."""
+    for name, new in ((PAGE, section(figures, where)), ("README.md", headlines(figures))):
+        path = top / name
+        path.write_text(put(path.read_text(), new))

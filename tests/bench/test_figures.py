@@ -1,6 +1,7 @@
-"""Figures: when a goal counts as reached, and the section of README.md that contains them."""
+"""Figures: when a goal counts as reached, and the sections of the pages that contain them."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -27,7 +28,7 @@ def test_tables() -> None:
     assert notes(figures) == ["one way"]
 
 
-def test_readme_keeps_one_section() -> None:
+def test_a_page_keeps_one_section() -> None:
     text = "# it\n\nwords\n"
     once = place.put(text, place.section([Figure("f", "ms", (1.0,))], "a machine"))
     assert once.startswith(text)
@@ -38,3 +39,16 @@ def test_readme_keeps_one_section() -> None:
     assert "| g |" in again
     assert "| f |" not in again
     assert again.endswith("\n\n## License\n\nBSD\n")
+
+
+def test_both_pages_get_the_same_run(tmp_path: Path) -> None:
+    (tmp_path / "docs").mkdir()
+    for name in (place.PAGE, "README.md"):
+        (tmp_path / name).write_text((place.CHECKOUT / name).read_text())
+    figures = [Figure(name, "ms", (1.0, 7.0, 9.0)) for name in ("other", *place.HEADLINES)]
+    place.write_pages(figures, "a machine", tmp_path)
+    readme, page = ((tmp_path / name).read_text() for name in ("README.md", place.PAGE))
+    assert [name for name in ("other", *place.HEADLINES) if f"| {name} | 7.00 ms |" in readme] == list(place.HEADLINES[:4])
+    assert page.count("| 3 | 7.00 | 1.00 | 9.00 |") == len(figures)
+    assert "\n## Pages\n" in readme
+    assert "\n## Method\n" in page

@@ -18,7 +18,7 @@ from corolistener.wire.listing import table
 
 from .conftest import Type
 
-# From the original wiki page (behaviour/corolistener.md).
+# The output of VMmanager's own corolistener, from its documentation.
 TABLE = """\
 VMmanager-cloud node list
 =============================================================

@@ -19,7 +19,7 @@ from corolistener.settings.schema import Cluster, Settings, Vms
 from .test_check import CONF, found
 
 TOP = Path(__file__).resolve().parents[2]
-MAN, README = TOP / "docs/man/corolistener.8", TOP / "README.md"
+MAN, PAGE = TOP / "docs/man/corolistener.8", TOP / "docs/install.md"
 HERE, OTHER = "127.0.0.1", "127.0.0.4"
 PAIR = CONF[: CONF.index("\tnode {\n\t\tring0_addr: 203.0.113.8")].replace("203.0.113.4", OTHER) + "}\n"
 
@@ -59,7 +59,7 @@ def test_the_documents_have_the_same_table() -> None:
     section = text[text.index(".SH PORTS") :].partition(".SH FILES")[0]
     for port in ports.table(Settings(vms=Vms(uri="qemu:///system")), parse(CONF.encode())):
         assert f".B {port}\n" in section
-        assert f"| {port} |" in README.read_text()
+        assert f"| {port} |" in PAGE.read_text()
 
 
 def test_ports_that_answer(listening: int) -> None:

@@ -1,6 +1,6 @@
 """Tests the shipped systemd unit.
 
-The unit has the hardening options of design decision 16, but none that would break hooks or fence agents. It restarts a
+The unit has the hardening options of design.md#hardening, but none that would break hooks or fence agents. It restarts a
 repeatedly crashing daemon with an increasing back-off.
 """
 
@@ -17,7 +17,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "conf/corolistener.service"
 DROP_IN = ROOT / "conf/corosync.service.d/corolistener.conf"
-DECISION = (ROOT / "docs/decisions/0016-what-of-the-unit-is-hardened.md").read_text()
+DECISION = (ROOT / "docs/design.md").read_text().partition("\n### Hardening\n")[2].partition("\n#")[0]
 USED = ("CapabilityBoundingSet", "LockPersonality", "RestrictAddressFamilies", "SystemCallFilter", "SystemCallErrorNumber")
 needs_systemd = pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 
@@ -31,7 +31,7 @@ def options(path: Path) -> dict[str, list[str]]:
 
 
 def refused() -> set[str]:
-    """Return the systemd options that the table in design decision 16 marks with "no"."""
+    """Return the systemd options that the table in design.md#hardening marks with "no"."""
     rows = [line.split("|") for line in DECISION.splitlines() if line.startswith("| `")]
     return {
         word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])

@@ -1,4 +1,4 @@
-"""Each termination of an instance is attributed to exactly one cause, regardless of event order (safety.md, rule 14)."""
+"""Each termination of an instance is attributed to exactly one cause, regardless of event order (safety rule 14)."""
 
 import pytest
 

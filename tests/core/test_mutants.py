@@ -139,7 +139,7 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
     ("mine", "theirs", "since"), [(Epoch(4, 0), Epoch(4, 0), 100), (Epoch(4, 0), Epoch(6, 0), NOW), (Epoch(), Epoch(), NOW)]
 )
 def test_a_node_that_missed_views_restarts_the_wait_for_a_former_master(mine: Epoch, theirs: Epoch, since: int) -> None:
-    """The former master may have renewed its lease in a view that this node did not see (safety.md, rule 4)."""
+    """The former master may have renewed its lease in a view that this node did not see (safety rule 4)."""
     s = acting().state
     s.standing.epoch, s.holders.possible = mine, {GONE: Instant(100)}
     formed = form({ME: hello(mine), OTHER: replace(hello(theirs), claims=(GONE,))}, s.group.ring)

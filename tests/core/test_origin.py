@@ -1,4 +1,4 @@
-"""The origin of a definition: which reports change a row, and what waits for an operator (safety.md, rule 15)."""
+"""The origin of a definition: which reports change a row, and what waits for an operator (safety rule 15)."""
 
 from dataclasses import replace
 

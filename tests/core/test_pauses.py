@@ -1,4 +1,4 @@
-"""The cause of a pause determines what happens to the VM (safety.md, rule 11)."""
+"""The cause of a pause determines what happens to the VM (safety rule 11)."""
 
 from dataclasses import replace
 

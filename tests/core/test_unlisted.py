@@ -1,4 +1,4 @@
-"""VMs that are in no ledger: how long they may run without a lease, and when the node reports them (safety.md, rule 13)."""
+"""VMs that are in no ledger: how long they may run without a lease, and when the node reports them (safety rule 13)."""
 
 from dataclasses import replace
 
@@ -42,7 +42,7 @@ def test_from_its_first_lease_on_a_process_runs_nothing_without_one() -> None:
 
 
 def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
-    """The shutdown and crashes of a different VM with the same name do not carry over to the ledger's VM (safety.md, rule 9).
+    """The shutdown and crashes of a different VM with the same name do not carry over to the ledger's VM (safety rule 9).
 
     The other VM ran here before this node could know which of the two VMs owns the name.
     """

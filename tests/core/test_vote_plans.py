@@ -1,4 +1,4 @@
-"""Vote changes obey safety.md, rule 3: majorities before and after each step overlap, and the members keep a majority."""
+"""Vote changes obey safety rule 3: majorities before and after each step overlap, and the members keep a majority."""
 
 import contextlib
 import itertools

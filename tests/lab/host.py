@@ -14,7 +14,7 @@ it writes survives a loss of power. A host is in namespaces like any other machi
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
 `add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "pcs" (with Pacemaker), or
-"source" (libvirt, and what docs/install-by-hand.md needs). These also have the cluster's storage.
+"source" (libvirt, and what install.md#by-hand needs). These also have the cluster's storage.
 
 A test uses systemctl, not the units of `Machine.start`.
 """

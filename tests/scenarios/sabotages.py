@@ -1,7 +1,7 @@
 """Sabotaged cores: each breaks one rule of safety.md, and a checker must detect it.
 
 If a second rule protects against the same error, both are broken, because the first sabotage alone would do no harm.
-`docs/sabotage.md` names the run or story that detects each one. `python -m tests.scenarios.sabotages` generates this table.
+`sabotages.md` names the run or story that detects each one. `python -m tests.scenarios.sabotages` generates this table.
 """
 
 import argparse
@@ -51,7 +51,7 @@ from .sabotages_service import SERVICE
 from .sabotages_votes import VOTES
 
 HERE = Path(__file__).parent
-TABLE = HERE.parents[1] / "docs" / "sabotage.md"
+TABLE = HERE / "sabotages.md"
 SEEDS_MOST = 25
 NODES, VMS = (2, 5), 8
 
@@ -378,7 +378,7 @@ def drawn(names: list[str], jobs: int) -> list[str]:
 
 
 def _arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description="Draw docs/sabotage.md anew: what tells of each sabotage.")
+    parser = argparse.ArgumentParser(description="Draw sabotages.md anew: what tells of each sabotage.")
     parser.add_argument("names", nargs="*", metavar="NAME", help="sabotages to search again (all)")
     parser.add_argument("--jobs", type=int, default=2, metavar="N", help="processes (2)")
     return parser.parse_args()

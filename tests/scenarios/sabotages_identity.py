@@ -1,4 +1,4 @@
-"""Sabotages of the rules about the identity of VMs: safety.md, rules 1 and 9."""
+"""Sabotages of the rules about the identity of VMs: safety rules 1 and 9."""
 
 from dataclasses import replace
 from typing import Any

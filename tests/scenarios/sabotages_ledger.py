@@ -1,4 +1,4 @@
-"""Sabotages of the rules about cluster starts, restored old ledgers, and suspended machines: safety.md, rules 7, 16 and 19."""
+"""Sabotages of the rules about cluster starts, restored old ledgers, and suspended machines: safety rules 7, 16 and 19."""
 
 from typing import Any
 

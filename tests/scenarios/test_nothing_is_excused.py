@@ -59,7 +59,7 @@ def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytes
 
 
 def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
-    """This is a known gap (safety.md, rule 4), and no checker excuses it."""
+    """This is a known gap (safety rule 4), and no checker excuses it."""
     with pytest.raises(Violated, match="the service runs on two nodes"):
         tell("hang n1 service-stop; fault kills-fail n1 99; cut n1; advance 20s")
 

@@ -1,4 +1,4 @@
-"""Planned work in which nothing fails: no guest loses its memory, whatever the timing (safety.md, rule 20).
+"""Planned work in which nothing fails: no guest loses its memory, whatever the timing (safety rule 20).
 
 The checkers of random runs cannot require this, because after a fault a reboot of the guest is often correct.
 """

@@ -1,6 +1,6 @@
 """Tests the checkers of VMs and ledger: they must detect each sabotaged core.
 
-`docs/sabotage.md` names the run or story that detects each one. Generate this table again when you add a sabotage.
+`sabotages.md` names the run or story that detects each one. Generate this table again when you add a sabotage.
 """
 
 import pytest

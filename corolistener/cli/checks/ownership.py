@@ -1,4 +1,4 @@
-"""Turns off libvirt's `dynamic_ownership` during the setup, and checks that it is off (safety.md, rule 8).
+"""Turns off libvirt's `dynamic_ownership` during the setup, and checks that it is off (safety rule 8).
 
 With libvirt's default, the end of any instance gives its images back to root, even while the VM runs on another node.
 """

@@ -1,4 +1,4 @@
-"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (docs/decisions/0033)."""
+"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (design.md#rotation)."""
 
 import argparse
 import time

@@ -133,7 +133,7 @@ def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
-    """Return the total change of votes that the new file makes, counting only nodes in both nodelists (decisions/0040)."""
+    """Return the total change of votes that the new file makes, counting only nodes in both nodelists (design.md#votes)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 

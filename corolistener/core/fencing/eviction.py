@@ -19,7 +19,7 @@ def outdated(s: FencingScope, node: NodeId) -> list[Report]:
     """Return the node's instances of VMs that are placed on other nodes.
 
     Instances that belong to users are omitted: suspended rogue instances, and unmanaged VMs that only have the same name as a
-    managed VM (safety.md, rule 9).
+    managed VM (safety rule 9).
     """
     ledger = s.replica.ledger
     ours = [each for each in s.group.peers[node].inventory.instances if each.generation or ledger.row_of(each.vm)]

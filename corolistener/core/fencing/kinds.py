@@ -1,7 +1,7 @@
 """The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
 A new kind needs a value in `ProofKind` and a class here. If the kind depends on an observation, the core must also pass the
-observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (decisions/0018).
+observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (design.md#rows).
 """
 
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
@@ -13,7 +13,7 @@ class Proof:
 
     kind: ProofKind
     needs_clock = False
-    """True if the proof relies on a timer on the lost node. Such a proof is invalid if that node's clock can stop (safety.md,
+    """True if the proof relies on a timer on the lost node. Such a proof is invalid if that node's clock can stop (safety
     rule 19).
     """
     needs_daemon = False
@@ -23,7 +23,7 @@ class Proof:
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
         """Return how long (ms) after a node's loss this proof becomes valid by timeout alone; None if it has no timeout.
 
-        The lost node uses the same timeout to decide when to destroy its suspended instances (decisions/0010).
+        The lost node uses the same timeout to decide when to destroy its suspended instances (design.md#image-locks).
         """
         return None
 

@@ -8,7 +8,7 @@ restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a
 fenced.
 
 Only fencing is delayed. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
-Rule: safety.md, "Rules that attacks on the running system added", 16.
+See safety rule 16.
 """
 
 from collections.abc import Iterable

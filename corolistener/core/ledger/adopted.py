@@ -1,4 +1,4 @@
-"""Tracks whether a node has stored that the cluster adopted one of its VMs (safety.md, rule 1).
+"""Tracks whether a node has stored that the cluster adopted one of its VMs (safety rule 1).
 
 The node's next daemon process learns that from the row on its disk, or from the instance's label. Without both, it may take
 the VM for unmanaged, let it run without a lease, and feed the watchdog. Until one is known to be stored, the row has a mark,

@@ -1,4 +1,4 @@
-"""Decides whether this node is fit to be master, and reports the result to the members (safety.md, rule 17).
+"""Decides whether this node is fit to be master, and reports the result to the members (safety rule 17).
 
 The daemon checks the required directories, network device and hook before they are needed. A persistent problem makes the
 node ineligible. The node becomes eligible again after a much longer time without a problem, so an unstable disk causes

@@ -5,7 +5,7 @@ are proven to run nothing. The manager only chooses the new nodes. The manager s
 the master checks as usual.
 
 The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
-(decisions/0037).
+(design.md#delegation).
 """
 
 from corolistener.core.ledger import replication

@@ -3,7 +3,7 @@
 Each node reports these settings in its Hello. A difference affects no decision. A difference is logged and shown in the status,
 because an operator would otherwise easily miss it while troubleshooting.
 
-Rule: safety.md, "Rules that attacks on the running system added", 2.
+See safety rule 2.
 """
 
 from dataclasses import dataclass

@@ -1,6 +1,6 @@
 """Election of the master: a pure function of values that every member knows.
 
-Rules: behaviour/corolistener.md, "Roles". The highest priority wins, then the lower node id. A member is eligible if its daemon
+The highest priority wins, then the lower node id. A member is eligible if its daemon
 is in the group, its corosync.conf is the agreed one (or newer), it is not quarantined (`disallowed`), and it can take the
 duties of a master. With a database, a node with `replication: off` is eligible only if no node with replication is available. A
 node is available if it is a member, or if its daemon is restarting.

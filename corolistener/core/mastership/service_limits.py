@@ -1,4 +1,4 @@
-"""Limits how long the service may keep running after this node has lost its lease or mastership (safety.md, rule 4).
+"""Limits how long the service may keep running after this node has lost its lease or mastership (safety rule 4).
 
 The other nodes start the service `lease + grace` after they lost contact with this node. So the service must be gone by then,
 even if an orderly stop takes longer.

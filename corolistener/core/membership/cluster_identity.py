@@ -1,6 +1,6 @@
 """The daemon acts only if the running corosync belongs to the cluster in corosync.conf. This module checks that.
 
-Rule: safety.md, "Rules that attacks on the running system added", 21. corosync may have been started with another file, such as
+See safety rule 21. corosync may have been started with another file, such as
 a sample. The files on disk (corosync.conf, settings, ledger) then belong to the real cluster, but the ring does not."""
 
 from corolistener.core.membership.scope import MembershipScope

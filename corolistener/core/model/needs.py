@@ -25,7 +25,7 @@ copies this data to the destination.
 """
 LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
 """How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
-node starts the VM (safety.md, rule 15)."""
+node starts the VM (safety rule 15)."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.

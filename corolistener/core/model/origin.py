@@ -1,4 +1,4 @@
-"""The origin of a VM's definition: the node on which the VM last had an instance (safety.md, rule 15).
+"""The origin of a VM's definition: the node on which the VM last had an instance (safety rule 15).
 
 The ledger's definition came from that node. So a different definition on that node is newer: a user has changed it. A different
 definition on any other node is a leftover.

@@ -2,7 +2,7 @@
 
 votequorum alone does not prevent two quorate parts of a cluster. Two such parts can exist if expected_votes is lower than the
 sum of all votes, if last_man_standing or `corosync-quorumtool -e` has lowered expected_votes, or if one part has loaded a
-shorter nodelist. Rule: safety.md, "Rules that attacks on the running system added", 3.
+shorter nodelist. See safety rule 3.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -17,7 +17,7 @@ class Vm:
     - `apart`: the VM's anti-affinity groups. The VMs of such a group must run on different nodes.
     - `nodes`: the nodes on which the VM may run; None allows every node.
     - `definition`: the SHA-256 of the text from which a hypervisor starts the VM.
-    - `uuid`: the VM's UUID; '' if unknown. A VM is identified by its UUID, not by its name (safety.md, rule 9).
+    - `uuid`: the VM's UUID; '' if unknown. A VM is identified by its UUID, not by its name (safety rule 9).
     """
 
     name: VmName

@@ -6,7 +6,7 @@ The engine guarantees the following to every effect:
   waits for Finished(A) before it returns B.
 - Every action with a `ticket` ends in exactly one Finished.
 - A crash may interrupt an action list at any point. So each action is idempotent.
-- Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety.md, rule 9).
+- Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety rule 9).
 - The permit `until` (ring, not_after) is checked again just before the call. A superseded action ends as SUPERSEDED."""
 
 from dataclasses import dataclass

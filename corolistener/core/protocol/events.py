@@ -236,7 +236,7 @@ class ObservedInstance:
     """An instance of a VM as the hypervisor reports it.
 
     - `generation`: the generation in the instance's label; 0 if there is no label.
-    - `unmanaged`: why settings or metadata forbid adopting the instance, or ''. Affects only adoption (safety.md, rule 1).
+    - `unmanaged`: why settings or metadata forbid adopting the instance, or ''. Affects only adoption (safety rule 1).
     - `let_go`: True if the user has marked the instance as unmanaged in the VM's metadata.
     - `pause`: the cause of the pause. `Pause.USER` and `Pause.NODE` come from the label (`MarkVm`), which may be stale.
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.

@@ -2,7 +2,7 @@
 
 The settings and a VM's metadata only decide whether the VM is adopted. Once a VM is in the ledger, every reported instance of
 the VM is taken into account. VMs are identified by UUID. If two VMs have the same name, the ledger row with that name is frozen
-and neither VM is touched. See safety.md, rules 1, 9 and 12.
+and neither VM is touched. See safety rules 1, 9 and 12.
 """
 
 from collections.abc import Iterable

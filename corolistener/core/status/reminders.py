@@ -1,4 +1,4 @@
-"""Once a minute, the master logs the VMs that should be running but are not, with the reasons (safety.md, rule 12)."""
+"""Once a minute, the master logs the VMs that should be running but are not, with the reasons (safety rule 12)."""
 
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.status import vms

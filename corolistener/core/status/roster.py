@@ -45,7 +45,7 @@ class Roster:
     """All nodes by id, and the votes.
 
     - `expected`, `needed`: the expected votes, and the votes needed for quorum. Each value is the maximum of votequorum's value
-      and the value that the majority rule requires (safety.md, rule 3).
+      and the value that the majority rule requires (safety rule 3).
     - `device`: the number of votes that the quorum device has.
     - `cast`: the number of votes that the quorum device casts for this partition.
     - `in_step`: True if every member runs the corosync.conf in force and has the whole ledger on its disk.

@@ -1,4 +1,4 @@
-"""Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety.md, rule 3; decisions/0040).
+"""Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety rule 3; design.md#votes).
 
 Each configuration transaction adds or removes only one vote. Then every majority before a step shares a node with every
 majority after it. The functions refuse a request by raising RequestRefused.

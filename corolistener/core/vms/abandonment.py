@@ -1,4 +1,4 @@
-"""When a node without a lease must assume that other nodes run its VMs (decisions/0010)."""
+"""When a node without a lease must assume that other nodes run its VMs (design.md#image-locks)."""
 
 from dataclasses import replace
 
@@ -11,7 +11,7 @@ from corolistener.ids import Instant
 def abandoned(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has been without a lease for long enough that other nodes may start its VMs.
 
-    The suspended instances then count as outdated. They also hold image locks that the other nodes need (decisions/0010).
+    The suspended instances then count as outdated. They also hold image locks that other nodes need (design.md#image-locks).
     """
     over = abandoned_at(s)
     return over is not None and now >= over

@@ -1,4 +1,4 @@
-"""A leaving node destroys its suspended instances if other nodes need their disk image locks (safety.md, rule 8)."""
+"""A leaving node destroys its suspended instances if other nodes need their disk image locks (safety rule 8)."""
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode

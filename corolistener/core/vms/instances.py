@@ -173,7 +173,7 @@ class Instances:
             self.turn += 1
 
     def _replace(self, instance: Instance, vm: Vm, now: Instant) -> None:
-        """Reuse the record for a new VM of the same name. Remember whether a user stopped the old VM (safety.md, rule 14).
+        """Reuse the record for a new VM of the same name. Remember whether a user stopped the old VM (safety rule 14).
 
         A stop with an unknown cause is attributed to the user, because only a user can have freed the name.
         """

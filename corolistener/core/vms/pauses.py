@@ -1,4 +1,4 @@
-"""Determines the cause of a pause: this node, the VM's user, a hypervisor job, or a VM failure (safety.md, rule 11).
+"""Determines the cause of a pause: this node, the VM's user, a hypervisor job, or a VM failure (safety rule 11).
 
 If the cause is uncertain, the node assumes that it suspended the VM itself, and resumes the VM once it has a lease. At worst, a
 user must then pause the VM again. That is better than a VM that stays suspended forever after an outage.

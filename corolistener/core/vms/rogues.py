@@ -1,7 +1,7 @@
 """Detects foreign instances, which this daemon must not touch, and rogue instances, which a user started on the wrong node.
 
 A VM is foreign if it is not in the ledger and must not be adopted, or if it merely shares its name with a VM in the ledger
-(safety.md, rules 1 and 9).
+(safety rules 1 and 9).
 """
 
 from corolistener.core.ledger import replication
@@ -114,7 +114,7 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return True if, according to this node's data, no other node runs the VM or would start it.
 
     That is the case if the instance has no label, and the ledger either lacks the VM or records it as shut down on this node.
-    The instance's memory then cannot become outdated, even while this node is lost (safety.md, rule 13).
+    The instance's memory then cannot become outdated, even while this node is lost (safety rule 13).
     """
     free = row is None or (row.node == s.me and not (row.on or row.to or row.frozen))
     return free and not (instance.generation or instance.rogue or instance.foreign)

@@ -5,7 +5,7 @@ yet. No other node would start them, so they are exempt from suspension.
 
 This exemption must end before other members can adopt the VMs. So the node reports the VMs only when the exemption is no longer
 needed. That is the case once the node has had its first lease and has stored the ledger on disk for the next daemon process.
-Rules: safety.md, rule 13.
+See safety rule 13.
 """
 
 from corolistener.core.model.lifecycle import Mode

@@ -1,4 +1,4 @@
-"""What this node reports about the definitions in its hypervisor, whether their VMs run or not (safety.md, rule 15)."""
+"""What this node reports about the definitions in its hypervisor, whether their VMs run or not (safety rule 15)."""
 
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Limits the resources of clients: connections, event loop time, memory and log lines (docs/safety.md, rule 6).
+"""Limits the resources of clients: connections, event loop time, memory and log lines (safety rule 6).
 
 There are three classes of clients. Each class has its own budget, so one class cannot starve another.
 """

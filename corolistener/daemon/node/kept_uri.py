@@ -1,6 +1,6 @@
 """Falls back to the last used `[vms] uri` if the setting was removed while the ledger still places VMs on this node.
 
-Without a hypervisor connection, the node could not see its VMs and could falsely report that no VM is running (safety.md, rule
+Without a hypervisor connection, the node could not see its VMs and could falsely report that no VM is running (safety rule
 2).
 """
 

@@ -1,7 +1,4 @@
-"""Announces an IP address on the network three times, because some machines may miss the first frame.
-
-See step 1 of "Becoming master" in the behaviour specification.
-"""
+"""Announces an IP address on the network three times, because some machines may miss the first frame."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The file held.json lists what must be released if the daemon dies, such as the cloud IP and the service (safety.md, rule 4).
+"""The file held.json lists what must be released if the daemon dies, such as the cloud IP and the service (safety rule 4).
 
 The file lists these items even if the node does not hold them now, because an unnecessary release is harmless and fast. The
 file is in the run directory, so it disappears at a reboot. That is safe, because a reboot releases everything. Reading the file

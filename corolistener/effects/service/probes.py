@@ -1,4 +1,4 @@
-"""Checks every few seconds whether this node could act as master, to find problems before a takeover (safety.md, rule 17).
+"""Checks every few seconds whether this node could act as master, to find problems before a takeover (safety rule 17).
 
 Each check tests a requirement of the master role: a file can be created in the directories, the device exists, the hook can be
 executed. The checks run in a separate thread, because a hanging disk is one of the problems that they find.

@@ -1,7 +1,7 @@
 """The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
 The SQLite implementation imports SQLAlchemy only for a schema upgrade, because the import would add 11 MB of memory to every
-daemon (docs/decisions/0034).
+daemon (design.md#store).
 """
 
 import contextlib

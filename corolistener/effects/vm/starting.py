@@ -1,4 +1,4 @@
-"""What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety.md, rule 15). Blocks."""
+"""What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety rule 15). Blocks."""
 
 import errno
 import re

@@ -1,7 +1,7 @@
 """Time limits for the states that a checker accepts while a daemon is still working on them.
 
 A checker often learns from the core that the work is in progress. Without a limit, a core that never finishes would pass. The
-time counts only while no fault prevents the work. docs/sabotage.md lists all allowances, including those with a fixed duration.
+time counts only while no fault prevents the work. docs/testing.md lists all allowances, including those with a fixed duration.
 """
 
 from enum import Enum

@@ -1,5 +1,5 @@
 """Checks nodes whose core has raised an exception. On such a node, the VMs must stay suspended, and the watchdog must not reset
-the node (safety.md, rule 10)."""
+the node (safety rule 10)."""
 
 from corolistener.core.state import State
 from corolistener.ids import NodeId

@@ -21,7 +21,7 @@ MET_MS = 3000
 RECOVERY_MS, AGENT_RECOVERY_MS = 95_000, 150_000
 """How long a fault may still delay a daemon after the fault has ended: the timeout of an action that hangs, and a back-off."""
 START_GRACES = 5
-"""A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety.md, rule 16)."""
+"""A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety rule 16)."""
 
 
 def serves(world: World, machine: Machine) -> bool:
@@ -39,7 +39,7 @@ def controls_vms(world: World, node: NodeId) -> bool:
 
 
 def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
-    """Return whether the deadline of an armed watchdog proves that the node runs nothing (safety.md, rules 1 and 19)."""
+    """Return whether the deadline of an armed watchdog proves that the node runs nothing (safety rules 1 and 19)."""
     unlabelled = any(adopted.KEY in dict(row.later) for row in ledger.on(node))
     return ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak) and not unlabelled
 
@@ -54,7 +54,7 @@ class Health:
     - `since`: the time of the last change of its ring or its daemons.
     - `hindered`: the last time at which a fault hindered each daemon.
     - `met`: for each node, the daemons of the last working majority that contained the node.
-    - `unattended`: the nodes that have been in a ring without a working daemon since then (safety.md, rule 4).
+    - `unattended`: the nodes that have been in a ring without a working daemon since then (safety rule 4).
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
     """
 
@@ -141,7 +141,7 @@ class Health:
         return max((each.machine.memory for each in self.members.values()), key=lambda memory: memory.version).ledger
 
     def can_commit(self) -> bool:
-        """Return whether the members with an intact ledger are a majority (safety.md, rule 7)."""
+        """Return whether the members with an intact ledger are a majority (safety rule 7)."""
         machines = [each.machine for each in self.members.values()]
         intact = [m.id for m in machines if m.memory.version != Version() and m.went_back != m.memory.writes]
         return bool(intact) and accounts.durable(self.world, intact, intact[0])

@@ -1,4 +1,4 @@
-"""Checks that the first installation of the daemon does not disturb VMs that are already running (safety.md, rule 13)."""
+"""Checks that the first installation of the daemon does not disturb VMs that are already running (safety rule 13)."""
 
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import SuspendVm

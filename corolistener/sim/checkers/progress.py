@@ -113,7 +113,7 @@ class ProgressChecker(Rule):
             instance, daemon = at.hypervisor.instances.get(row.vm.name), world.daemons.get(node)
             if instance is None or self.health.works(node):
                 continue
-            # Without a label, the node cannot tell the instance from a new VM of its user (safety.md, rule 13).
+            # Without a label, the node cannot tell the instance from a new VM of its user (safety rule 13).
             able = daemon is not None and daemon.responsive and controls_vms(world, node) and instance.generation
             if not able or not vm_world.options.watchdog_ms or vm_world.options.weak:
                 self.locked.pop(node, None)

@@ -1,4 +1,4 @@
-"""Checks that a daemon restart does not affect other nodes, VMs or the service (safety.md, rule 22).
+"""Checks that a daemon restart does not affect other nodes, VMs or the service (safety rule 22).
 
 A restart is checked only if the cluster was stable and stays stable: the ring is unchanged and quorate, the other members'
 daemons keep running, and the new process starts within `restart_ms`. The checker reads these conditions from the simulator's

@@ -1,6 +1,6 @@
 """Checks that the service runs on only one node, even if a service stop, the service's hook or the daemon fails.
 
-There is one exception, a documented limitation (safety.md, rule 4). The service may still run on node A while it runs on node B
+There is one exception, a documented limitation (safety rule 4). The service may still run on node A while it runs on node B
 if all of the following hold:
 - No member of B's ring can reach A.
 - A's daemon was running when these members lost contact with A.
@@ -134,7 +134,7 @@ class ServiceChecker(Rule):
 
         This is allowed if the daemon of `node` failed after `other` had lost contact with `node`. That daemon must still be
         down, or must have only just recovered. It is also allowed if the daemon is down, and no daemon in the ring of `other`
-        remembers `node` as a master. That is a known gap (safety.md, rule 4).
+        remembers `node` as a master. That is a known gap (safety rule 4).
         """
         nodes = self.world.totem.nodes
         together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring

@@ -1,4 +1,4 @@
-"""A virtual corosync with rings, agreed order, CPG and quorum. It follows behaviour/corosync-3.md and exec/cpg.c.
+"""A virtual corosync with rings, agreed order, CPG and quorum. It follows corosync 3.1.7 (its exec/cpg.c).
 
 - All members of a ring receive messages in the same order. If a ring splits, its last messages may reach only the sender's
   partition.

@@ -135,4 +135,4 @@ SERVICE_FAULTS: dict[str, Fault] = {
     "hook-missing": Fault(_no_hook, 1, (9000, 20_000, 60_000)),
 }
 KILLS_FAIL = Fault(_kills_fail, 1, (), lambda dice, nodes: (str(dice.randint(1, 2)),))
-"""Random runs let at most two kills fail. A kill that keeps failing is a known gap (safety.md, rule 4)."""
+"""Random runs let at most two kills fail. A kill that keeps failing is a known gap (safety rule 4)."""

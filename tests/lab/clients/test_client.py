@@ -19,7 +19,7 @@ from lab.stories import CALM, FENCING, PATIENT, QUICK, noted, settled
 
 LIMIT_S = 90
 MANUAL = (CHECKOUT / "docs/client.md").read_text()
-EXAMPLES = re.findall(r"```python\n([^`]*)```\n```text\n([^`]*)```", MANUAL + (CHECKOUT / "README.md").read_text())
+EXAMPLES = re.findall(r"```python\n([^`]*)```\n```text\n([^`]*)```", MANUAL)
 (DEVICE_EXAMPLE,) = [each for each in EXAMPLES if "quorum_device" in each[0]]
 KEEP = {"cluster": {"on_takeover": "keep"}}
 Connect = Callable[..., Client]
@@ -107,7 +107,7 @@ def a_disallowed_node_has_no_ports(disallowed: Node, member: Node) -> None:
 
 
 def test_the_examples_print_what_the_documents_show(calm: Cluster) -> None:
-    assert len(EXAMPLES) == MANUAL.count("```python") + 1
+    assert len(EXAMPLES) == MANUAL.count("```python")
     for code, shown in EXAMPLES:
         if (code, shown) != DEVICE_EXAMPLE:
             assert calm.node(1).run([sys.executable, "-c", code]).stdout == shown, code

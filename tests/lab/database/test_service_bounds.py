@@ -1,4 +1,4 @@
-"""The service ends in time even if its stop hangs, and a daemon that cannot start releases everything: safety.md, rule 4."""
+"""The service ends in time even if its stop hangs, and a daemon that cannot start releases everything: safety rule 4."""
 
 import signal
 

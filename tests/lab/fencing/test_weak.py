@@ -1,4 +1,4 @@
-"""Proofs by elapsed time can be wrong: weak watchdogs, and operators who confirm too early. safety.md, rule 19."""
+"""Proofs by elapsed time can be wrong: weak watchdogs, and operators who confirm too early. safety rule 19."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Three fresh Debian hosts become a cluster by the commands in README.md, and stay one: shutdown, reboot, a fourth host."""
+"""Three fresh Debian hosts become a cluster by the commands in install.md, and stay one: shutdown, reboot, a fourth host."""
 
 import json
 import re
@@ -7,12 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from lab.cluster import CHECKOUT, Cluster, Host, wait_for
+from lab import manual
+from lab.cluster import Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S, NEWER
 from lab.machine import LIMIT_S
 from lab.stories import PATIENT
 
-CLOUD_IP = "192.0.2.10"  # as in README.md
+CLOUD_IP = "192.0.2.10"  # as in install.md
 EXAMPLES, CONF = "/usr/share/corolistener/conf", "/etc/corosync/corosync.conf"
 UNSAFE = {"migrate_uri": "qemu+tls://{address}/system?unsafe=1"}  # libvirt cannot see that the lab's storage is shared
 # Records when the manager was started and stopped last, in ns.
@@ -36,9 +37,8 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 
 def commands() -> list[str]:
-    """Return the commands in the section about the installation, in order and without their comments."""
-    section = (CHECKOUT / "README.md").read_text().partition("\n## Install it on real nodes\n")[2].partition("\n## ")[0]
-    return [line.partition(" # ")[0].strip() for line in section.splitlines() if line.startswith("    ")]
+    """Return the commands of the installation with the package, in order and without their comments."""
+    return [each for heading in ("The package", "A new cluster", "With VMs") for each in manual.commands("install", heading)]
 
 
 def status(host: Host) -> dict[str, Any]:
@@ -69,7 +69,7 @@ def with_values(settings: str, **values: object) -> str:
 
 
 def install(host: Host, package: Path) -> None:
-    """Install the package as README.md says, on a host that has the unit of a service."""
+    """Install the package as install.md says, on a host that has the unit of a service."""
     host.put(package, "/root")
     host.path("/etc/systemd/system/manager.service").write_text(SERVICE)
     host.run(["sh", "-c", f"cd /root && {commands()[1]}"], timeout=BUILD_LIMIT_S)
@@ -83,7 +83,7 @@ def invitation(said: str) -> tuple[list[str], str]:
 
 
 def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
-    """Type the commands of README.md. Return what `init` has said."""
+    """Type the commands of install.md. Return what `init` has said."""
     build, _, _, join, init, libvirt, init_vms = commands()  # the first form of `init` asks questions on a terminal
     assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
     for each in hosts:

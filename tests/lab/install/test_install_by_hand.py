@@ -1,10 +1,11 @@
-"""docs/install-by-hand.md on three Debian hosts. The commands come from the page; the test writes only the files it names."""
+"""install.md#by-hand on three Debian hosts. The commands come from the page; the test writes only the files it names."""
 
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
+from lab import manual
 from lab.cluster import CHECKOUT, Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S
 from lab.install.test_install import CLOUD_IP, CONF, EXAMPLES, SERVICE, UNSAFE, checked, install, members, with_values
@@ -17,7 +18,7 @@ INDEX = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "/root/wheels"}
 
 def steps() -> list[list[str]]:
     """Return the commands of each numbered step."""
-    _, *numbered = re.split(r"(?m)^\d\. ", (CHECKOUT / "docs/install-by-hand.md").read_text())
+    _, *numbered = re.split(r"(?m)^\d\. ", manual.section("install", "By hand"))
     return [re.findall(r"(?m)^ {7}(\S.*)", each) for each in numbered]
 
 

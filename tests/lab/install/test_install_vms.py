@@ -1,4 +1,4 @@
-"""Debian hosts with Debian's libvirt and machined, made a cluster by README.md: their VMs never notice the administrator."""
+"""Debian hosts with Debian's libvirt and machined, made a cluster by install.md: their VMs never notice the administrator."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor

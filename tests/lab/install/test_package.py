@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import texts
+from lab import manual, texts
 from lab.cluster import CHECKOUT, CLOUD_IP, Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S
 from lab.host import corosync_conf
@@ -79,6 +79,13 @@ def test_lintian_finds_nothing_that_is_not_explained(package: Path) -> None:
     words = ["lintian", "--no-cfg", "--allow-root", "--fail-on", "error,warning", package]
     done = subprocess.run(words, capture_output=True, text=True, timeout=BUILD_LIMIT_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_links_of_the_manual_work_in_the_package(package: Path, tmp_path: Path) -> None:
+    subprocess.run(["dpkg-deb", "--extract", package, tmp_path], check=True)
+    top = tmp_path / "usr/share/doc/corolistener"
+    assert [page.relative_to(top) for page in manual.pages(top)] == [page.relative_to(CHECKOUT) for page in manual.pages()]
+    assert [each for page in manual.pages(top) for each in manual.broken_links(page)] == []
 
 
 def test_an_installation_starts_nothing_and_needs_no_network(rack: Cluster, package: Path) -> None:

@@ -1,4 +1,4 @@
-"""A master or a next master that cannot write what a master must write is replaced by another node: safety.md, rule 17."""
+"""A master or a next master that cannot write what a master must write is replaced by another node: safety rule 17."""
 
 import pytest
 

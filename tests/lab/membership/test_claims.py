@@ -1,4 +1,4 @@
-"""Quorum counts only with a majority of all votes, in the cluster that the file describes: safety.md, rules 3 and 21."""
+"""Quorum counts only with a majority of all votes, in the cluster that the file describes: safety rules 3 and 21."""
 
 import pytest
 

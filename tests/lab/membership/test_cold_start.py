@@ -1,4 +1,4 @@
-"""A start of the cluster is neither a failure nor a takeover: safety.md, rule 16."""
+"""A start of the cluster is neither a failure nor a takeover: safety rule 16."""
 
 from lab.cluster import SEED, stays, wait_for
 from lab.conftest import MakeCluster

@@ -1,4 +1,4 @@
-"""A restart of the daemon has no effect on the cluster or on VMs that it manages: safety.md, rule 22."""
+"""A restart of the daemon has no effect on the cluster or on VMs that it manages: safety rule 22."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""corosync loads a corosync.conf that only one node has. That node gives way, and no healthy node pays (decisions/0044)."""
+"""corosync loads a corosync.conf that only one node has. That node gives way, and no healthy node pays (design.md#reloads)."""
 
 import re
 from collections.abc import Callable

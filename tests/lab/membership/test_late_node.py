@@ -1,4 +1,4 @@
-"""After a loss of all power, one node boots later than the others, and they wait for it: safety.md, rule 16."""
+"""After a loss of all power, one node boots later than the others, and they wait for it: safety rule 16."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A message that breaks the decisions of every node: all VMs are suspended, no watchdog expires. safety.md, rule 10."""
+"""A message that breaks the decisions of every node: all VMs are suspended, no watchdog expires. safety rule 10."""
 
 import pytest
 

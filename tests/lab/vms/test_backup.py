@@ -1,4 +1,4 @@
-"""A ledger that is older than before, or from another cluster, does not count in a majority: safety.md, rules 7 and 21."""
+"""A ledger that is older than before, or from another cluster, does not count in a majority: safety rules 7 and 21."""
 
 import shutil
 

@@ -1,4 +1,4 @@
-"""Nodes that do not see their VMs, daemons installed under running VMs, cluster-wide outages: safety.md, rules 2, 13, 20."""
+"""Nodes that do not see their VMs, daemons installed under running VMs, cluster-wide outages: safety rules 2, 13, 20."""
 
 import signal
 

@@ -1,6 +1,6 @@
 """The identity of VMs on real libvirt: a VM is its UUID. Settings and metadata only decide which VMs are adopted.
 
-Rules 1 and 9 of safety.md. The VMs called raw take no lock on their image, so only the daemons' decisions keep them from
+Safety rules 1 and 9. The VMs called raw take no lock on their image, so only the daemons' decisions keep them from
 running twice at once.
 """
 

@@ -1,4 +1,4 @@
-"""A node that leaves the cluster leaves no locks behind: safety.md, rule 8. The tests check QEMU's own lock on an image."""
+"""A node that leaves the cluster leaves no locks behind: safety rule 8. The tests check QEMU's own lock on an image."""
 
 import signal
 

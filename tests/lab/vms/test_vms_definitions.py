@@ -1,4 +1,4 @@
-"""The cluster keeps what a user wrote, and starts no VM from older disks or memory (safety.md, rule 15)."""
+"""The cluster keeps what a user wrote, and starts no VM from older disks or memory (safety rule 15)."""
 
 import json
 import os

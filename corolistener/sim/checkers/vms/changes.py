@@ -1,4 +1,4 @@
-"""Checks that the cluster applies recorded changes when it starts or resumes a VM (safety.md, rule 15)."""
+"""Checks that the cluster applies recorded changes when it starts or resumes a VM (safety rule 15)."""
 
 from itertools import takewhile
 

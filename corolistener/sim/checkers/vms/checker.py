@@ -180,7 +180,7 @@ class VmChecker(VmRule):
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
 
     def unheard_of(self, each: Interval) -> bool:
-        """Return whether this VM may run without a lease. It may if no other node would start the VM (safety.md, rule 13).
+        """Return whether this VM may run without a lease. It may if no other node would start the VM (safety rule 13).
 
         All of the following must hold:
         - The instance has no generation label.

@@ -1,4 +1,4 @@
-"""Checks that the daemon determines correctly why a VM has stopped, whatever the order of the events (safety.md, rule 14)."""
+"""Checks that the daemon determines correctly why a VM has stopped, whatever the order of the events (safety rule 14)."""
 
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId

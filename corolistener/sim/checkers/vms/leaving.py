@@ -1,5 +1,5 @@
 """Checks that a node that leaves the cluster releases its locks on VM disk images, and keeps its vote for as
-long as other nodes need it to shut their guests down (safety.md, rules 8 and 20)."""
+long as other nodes need it to shut their guests down (safety rules 8 and 20)."""
 
 from corolistener.core.model.rows import Placed
 from corolistener.ids import NodeId

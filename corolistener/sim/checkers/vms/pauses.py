@@ -1,4 +1,4 @@
-"""Checks how paused VMs are resumed (safety.md, rule 11).
+"""Checks how paused VMs are resumed (safety rule 11).
 
 A VM may be resumed only if the reason for its pause permits that, and a failed resume must be retried with a back-off. The
 checker keeps its own record of hypervisor requests and user actions, and never relies on the state of the core under test.

@@ -109,7 +109,7 @@ def _interrupted(world: World, vm_world: VmWorld, node: NodeId, name: VmName) ->
 
 def _paused_namesake(world: World, node: NodeId, row: Placed) -> bool:
     """Return whether the node has a paused VM with the same name but another UUID, and no daemon has paused that VM. The
-    cluster must not touch such a VM (safety.md, rule 9)."""
+    cluster must not touch such a VM (safety rule 9)."""
     assert world.vm_world is not None
     instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
     return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted)
@@ -165,7 +165,7 @@ def _off_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State],
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
         must_know = node == row.node and image not in users.shut_down  # else the node may have failed right after the start
-        if must_know or node in instances:  # a manual start on another node may be undone (docs/sabotage.md)
+        if must_know or node in instances:  # a manual start on another node may be undone (docs/testing.md)
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 
@@ -210,7 +210,7 @@ def _granted(world: World, request: int) -> bool:
 
 
 def unmentioned(world: World, vm_world: VmWorld) -> str | None:
-    """Return a VM that should run, runs nowhere, and was not named in the log during the last minute (safety.md, rule 12)."""
+    """Return a VM that should run, runs nowhere, and was not named in the log during the last minute (safety rule 12)."""
     rows = (row for row in vm_world.newest().placements.values() if row.on and not _running(vm_world, row))
     down = [row.vm.name for row in rows if row.frozen or not _rests(world, row.vm.name, row.node)]
     if not down:
