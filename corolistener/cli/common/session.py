@@ -211,10 +211,10 @@ def node_names(config: str | None) -> dict[int, str]:
 def vms(daemon: Client, **which: Any) -> Vms:
     """Return the daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
     answer: Vms = daemon.request("vms", which)
-    page = answer
-    while page["more"] is not None:
-        page = daemon.request("vms", {**which, "after": page["more"]})
+    while answer["more"] is not None:
+        page: Vms = daemon.request("vms", {**which, "after": answer["more"]})
         answer["vms"] += page["vms"]
+        answer["more"] = page["more"]
     return answer
 
 
