@@ -94,10 +94,8 @@ def test_a_returned_primary_whose_wal_is_gone_gets_a_new_copy(cluster: Cluster) 
         sql(n2, "checkpoint")
     n1.power_on()
     n1.run(["sh", "-c", f"rm {postgres.DIRECTORY}/pg_wal/0*"])  # without its own WAL, pg_rewind is impossible
-    n1.run(["mkdir", "-p", f"{postgres.DIRECTORY}.before-copy/base"])  # left by an earlier copy that did not work
     assert "a new copy is made" in hook(n1, "rejoin", primary=n2.address)[1]
     wait_for(lambda: count(n1) == "4000", "n1 has all rows")
-    assert not n1.path(f"{postgres.DIRECTORY}.before-copy").exists()
 
 
 def test_another_database_is_never_overwritten_and_never_promoted(cluster: Cluster) -> None:

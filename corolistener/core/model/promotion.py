@@ -1,0 +1,159 @@
+"""Decides whether a master's PostgreSQL server may become the primary (docs/database.md, "Which server is promoted").
+
+The rule needs the positions of all servers after the former primary has stopped. The database hook reads them and calls
+`decide`, because a round trip through the daemon would double the time of a promotion. The simulator does the same.
+"""
+
+from collections.abc import Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from corolistener.core.model.databases import (
+    ABSENT,
+    COPYING,
+    FAILED,
+    NO_DATA,
+    PRIMARY,
+    STARTING,
+    Lineage,
+    Server,
+    Succession,
+    fork,
+    size,
+)
+
+SILENT_MS = 20_000
+"""How long a promotion waits for the server of a member that does not answer, if the rule can do without that server."""
+STARTING_MS = 600_000
+"""The same for a server that is replaying its WAL."""
+OVERRULE = "`corolistener database promote` accepts the loss"
+
+
+class Step(Enum):
+    """What the master must do next."""
+
+    PROMOTE = "promote"
+    FETCH = "fetch"
+    """Get the missing WAL from `Verdict.source`, then ask again."""
+    WAIT = "wait"
+    """No member can be promoted now."""
+    REFUSE = "refuse"
+    """This server cannot be promoted, but the server of another node may be."""
+
+
+class Verdict(NamedTuple):
+    """The result of `decide`. `why` is a sentence for the operator."""
+
+    step: Step
+    why: str = ""
+    source: Server = Server()
+
+
+def decide(me: Server, known: Succession) -> Verdict:
+    """Return the next step for the server `me`. In `known.others`, only servers that have just answered have a position."""
+    if objection := identify(me, known):
+        return objection
+    if not me.position:
+        return Verdict(Step.WAIT, f"this server is {me.state}")
+    lineage = known.lineage if known.lineage.system == me.system else Lineage()
+    witnesses = [me, *(each for each in known.others if each.position and each.system == me.system)]
+    best = max(witnesses, key=lambda each: _rank(each, lineage))
+    for each in witnesses[1:]:
+        if each.state == PRIMARY and (me.state != PRIMARY or best is not me):
+            return Verdict(Step.WAIT, f"the server at {each.address} is still a primary")
+    if not known.overruled and (why := _doubt(best, witnesses, lineage, known)):
+        return Verdict(Step.WAIT, why)
+    shared = fork(me.history, best.history)
+    if best is me or (me.position >= best.position and shared >= best.position):
+        return Verdict(Step.PROMOTE)
+    if me.replayed > shared:
+        return Verdict(Step.REFUSE, f"the server at {best.address} has a newer history, from which this server has diverged")
+    return Verdict(Step.FETCH, f"the server at {best.address} has received more", best)
+
+
+def next_term(me: Server, known: Succession) -> int:
+    """Return the term of a promotion of `me`."""
+    histories = (me.history, known.lineage.history, *(each.history for each in known.others))
+    return max(known.term, *(history[-1].term + 1 for history in histories if history))
+
+
+def identify(me: Server, known: Succession) -> Verdict | None:
+    """Return an objection if `me` is not, or may not be, a copy of the cluster's database. The server need not run."""
+    if me.state in (NO_DATA, COPYING):
+        return Verdict(Step.REFUSE, "this node has no usable copy of the database")
+    system = known.lineage.system
+    rivals = [each for each in known.others if each.system not in ("", me.system) and not each.empty]
+    if system == me.system:
+        return None
+    if system:
+        lost = known.overruled and not any(each.system == system and each.state != FAILED for each in known.others)
+        return None if lost else _foreign(me, system)
+    if rivals and (me.empty or not (known.overruled or any(each.system == me.system for each in known.others))):
+        return _foreign(me, rivals[0].system)
+    unknown = [each for each in known.others if not each.system and each.state != NO_DATA]
+    if me.empty and unknown and not known.overruled and not any(each.system == me.system for each in known.others):
+        return Verdict(Step.WAIT, f"this database is empty, and {_names(unknown)} may have the data; {OVERRULE}")
+    return None
+
+
+def _foreign(me: Server, system: str) -> Verdict:
+    what = f"the {'empty ' * me.empty}database here is not the cluster's (system identifier {me.system}, not {system})"
+    return Verdict(Step.REFUSE, f"{what}: all rows would be lost. If no node has them, {OVERRULE}")
+
+
+def _rank(server: Server, lineage: Lineage) -> tuple[int, bool, int, int]:
+    tip = server.history[-1]
+    return tip.term, _has_last_promotion(server, lineage), tip.timeline, server.position
+
+
+def _has_last_promotion(server: Server, lineage: Lineage) -> bool:
+    return bool(lineage.history) and lineage.history[-1] in server.history
+
+
+def _doubt(best: Server, witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> str:
+    """Return why a server with more than `best` may exist; '' if `best` is good enough. `witnesses[0]` is the master's."""
+    tip = best.history[-1]
+    for each in witnesses:
+        siblings = tip not in each.history and each.history[-1] not in best.history
+        if siblings and _rank(each, lineage)[:2] == _rank(best, lineage)[:2]:
+            return f"the histories of {_names([best, each])} have diverged, and it is unknown which is newer; {OVERRULE}"
+    if lineage.history and tip != lineage.history[-1] and _rank(best, lineage)[:2] >= (lineage.history[-1].term, True):
+        lineage = Lineage(sync=lineage.sync)  # the record has missed a promotion
+    missing = [each for each in known.others if each not in witnesses]
+    sync = lineage.sync if lineage.history else max(lineage.sync, witnesses[0].sync)
+    complete = known.holding or any(each.node == lineage.node and _has_last_promotion(each, lineage) for each in witnesses)
+    # A confirmed commit is on the primary and on `sync` standbys. So any `sync` servers may be missing.
+    holders = [each for each in missing if _may_have_confirmed(each, best.system, lineage)]
+    safe = bool(sync) and (complete or len(holders) <= sync)
+    if not known.holding and (awaited := _awaited(missing, best.system, known.waited_ms, safe)):
+        return f"waiting for {_names(awaited)}: committed rows may exist only there"
+    if sync and not safe:
+        return f"confirmed rows may exist only on {_names(holders)}; {_loss(best, lineage)}; {OVERRULE}"
+    if not lineage.history or (safe and not complete):
+        return ""
+    if not _has_last_promotion(best, lineage):
+        return f"no server that answers has followed the last primary, node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
+    if best.position < lineage.floor:
+        return f"no server that answers is within max_lag of node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
+    return ""
+
+
+def _may_have_confirmed(server: Server, system: str, lineage: Lineage) -> bool:
+    if not lineage.history:
+        return not server.bare(system)
+    return server.node not in lineage.out or not (server.state == ABSENT or server.bare(system))
+
+
+def _awaited(missing: Sequence[Server], system: str, waited_ms: int, safe: bool) -> list[Server]:
+    """Return the members whose servers may still answer soon."""
+    coming = [each for each in missing if each.state not in (ABSENT, FAILED) and not each.bare(system)]
+    return [each for each in coming if waited_ms < (STARTING_MS if each.state == STARTING and not safe else SILENT_MS)]
+
+
+def _loss(best: Server, lineage: Lineage) -> str:
+    lacking = lineage.position - min(best.position, fork(best.history, lineage.history))
+    return f"{_names([best])} lacks " + (f"at least {size(lacking)} of WAL" if lacking > 0 else "an unknown amount")
+
+
+def _names(servers: Sequence[Server]) -> str:
+    return ", ".join(each.name or each.address or "this node" for each in servers)

@@ -1,0 +1,36 @@
+"""The hook's side of its contract with the daemon: facts come from the environment, and the last line explains a failure."""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+
+FAILED, USAGE, NOT_PRIMARY, LATER = 1, 2, 3, 75
+
+
+class Failure(Exception):
+    """Ends the hook with the exit status `code`. The text is one line."""
+
+    def __init__(self, why: str, code: int = FAILED) -> None:
+        super().__init__(" ".join(why.split()))
+        self.code = code
+
+
+def fact(name: str) -> str:
+    """Return a value that the daemon has passed, or ''."""
+    return os.environ.get(f"COROLISTENER_{name}", "")
+
+
+def say(line: str) -> None:
+    """Write a line for the daemon's log."""
+    print(line, file=sys.stderr, flush=True)
+
+
+def until(done: Callable[[], object], within_s: float, every_s: float = 0.02) -> bool:
+    """Wait until `done()` is true. Returns False after `within_s`."""
+    end = time.monotonic() + within_s
+    while not done():
+        if time.monotonic() > end:
+            return False
+        time.sleep(every_s)
+    return True

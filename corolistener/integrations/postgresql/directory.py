@@ -1,0 +1,242 @@
+"""The data directory, its owner, and the files that the hook keeps beside it. A file inside would be copied to other nodes.
+
+| file | meaning |
+|---|---|
+| DIRECTORY.lock | locked while a verb changes the data |
+| DIRECTORY.system | the system identifier of the cluster's database |
+| DIRECTORY.promoting | a promotion was requested. PostgreSQL goes on with it even if the hook is killed |
+| DIRECTORY.rewinding | a rewind or a copy has not finished. A server on this data would return wrong results |
+| DIRECTORY.copied | the data is a copy that has never followed the primary |
+| DIRECTORY.failed | the last start failed |
+| DIRECTORY.why | why the last `promote` or `follow` did not succeed |
+| DIRECTORY.log | the server's log, if there is no unit |
+| DIRECTORY.kept | replaced data |
+"""
+
+import fcntl
+import os
+import pwd
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from corolistener.integrations.postgresql.contract import LATER, USAGE, Failure, fact
+
+FIRST_USER_OID = 16384
+SHUT_DOWN = 1
+"""The state in pg_control after the clean shutdown of a primary."""
+BINARIES, CONFIGURATIONS = "/usr/lib/postgresql", "/etc/postgresql"
+
+
+def read(path: str) -> str:
+    """Return the text of a file, or '' if it cannot be read."""
+    try:
+        with open(path, errors="surrogateescape") as file:
+            return file.read()
+    except OSError:
+        return ""
+
+
+def entries(path: str) -> list[str]:
+    """Return the sorted names in a directory; none if it does not exist. A file system's `lost+found` is left out."""
+    try:
+        return sorted(set(os.listdir(path)) - {"lost+found"})
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def sync(path: str) -> None:
+    """Flush a file or a directory to its disk."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+class Directory:
+    """A data directory, which need not exist yet, with the settings of `[database]`. Raises Failure if it has no owner."""
+
+    def __init__(self, path: str, unit: str = "", port: str = "5432", user: str = "", password_file: str = "") -> None:
+        self.path, self.unit, self.port = os.path.normpath(path), unit, port
+        self.user, self.password_file = user, password_file
+        owned = self.path if os.path.exists(self.path) else os.path.dirname(self.path)
+        if not os.path.exists(owned):
+            raise Failure(f"there is no {owned}: install PostgreSQL, or correct [database] directory")
+        try:
+            uid = os.stat(owned).st_uid
+            self.owner = pwd.getpwuid(uid) if uid else pwd.getpwnam("postgres")
+        except KeyError:
+            raise Failure(f"the owner of {owned} has no account, and there is no user postgres") from None
+
+    @classmethod
+    def given(cls) -> "Directory":
+        """Return the directory that the daemon has named."""
+        if not fact("DATABASE_DIRECTORY"):
+            raise Failure("the data directory is not set: corolistener calls this program, see --help", USAGE)
+        access = fact("DATABASE_PORT") or "5432", fact("DATABASE_USER"), fact("DATABASE_PASSWORD_FILE")
+        return cls(fact("DATABASE_DIRECTORY"), fact("DATABASE_UNIT"), *access)
+
+    # -- privileges
+
+    @contextmanager
+    def as_owner(self) -> Iterator[None]:
+        """Act as the owner of the data: the local server trusts this user, and the user controls the links in the directory.
+
+        The user keeps its supplementary groups. On Debian, only the group ssl-cert can read the server's key.
+        """
+        if os.geteuid() != 0:
+            yield
+            return
+        group, groups = os.getegid(), os.getgroups()
+        os.initgroups(self.owner.pw_name, self.owner.pw_gid)
+        os.setegid(self.owner.pw_gid)
+        os.seteuid(self.owner.pw_uid)
+        try:
+            yield
+        finally:
+            os.seteuid(0)
+            os.setegid(group)
+            os.setgroups(groups)
+
+    def privileged(self, work: Callable[[], object]) -> None:
+        """Do `work` beside the data. If the owner may not, for example beside a mount point, root does it."""
+        try:
+            work()
+        except PermissionError:
+            if os.getuid() != 0 or os.geteuid() == 0:
+                raise
+            os.seteuid(0)
+            try:
+                work()
+            finally:
+                os.seteuid(self.owner.pw_uid)
+
+    def make(self, path: str) -> None:
+        """Create a directory for the owner, unless it exists."""
+
+        def work() -> None:
+            os.mkdir(path, 0o700)
+            os.lchown(path, self.owner.pw_uid, self.owner.pw_gid)
+
+        if not os.path.isdir(path):
+            self.privileged(work)
+
+    # -- files
+
+    def inside(self, *names: str) -> str:
+        return os.path.join(self.path, *names)
+
+    def beside(self, suffix: str) -> str:
+        return f"{self.path}.{suffix}"
+
+    def marked(self, suffix: str) -> bool:
+        return os.path.exists(self.beside(suffix))
+
+    def mark(self, suffix: str, text: str = "", durable: bool = False) -> None:
+        self.privileged(lambda: self.write(self.beside(suffix), text, durable))
+
+    def unmark(self, suffix: str) -> None:
+        if os.path.lexists(self.beside(suffix)):
+            self.privileged(lambda: os.unlink(self.beside(suffix)))
+
+    def write(self, path: str, text: str = "", durable: bool = True) -> None:
+        """Replace a file in one step. It belongs to the owner. Links are not followed."""
+        new = f"{path}.new"
+        with suppress(FileNotFoundError):
+            os.unlink(new)
+        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", errors="surrogateescape") as file:
+            os.fchown(file.fileno(), self.owner.pw_uid, self.owner.pw_gid)
+            file.write(text)
+        if durable:
+            sync(new)
+        os.replace(new, path)
+        if durable:
+            sync(os.path.dirname(path))
+
+    def lock(self) -> None:
+        """Lock the data against other calls until this program exits. An operator may run it while the daemon does."""
+
+        def work() -> None:
+            descriptor = os.open(self.beside("lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+        try:
+            self.privileged(work)
+        except BlockingIOError:
+            raise Failure(f"another call of this program is working on {self.path}", LATER) from None
+        if self.marked("before-copy") and not os.path.exists(self.path):  # an earlier release was interrupted during a copy
+            self.privileged(lambda: os.rename(self.beside("before-copy"), self.path))
+
+    # -- what the data says without a server
+
+    @property
+    def version(self) -> str:
+        """PostgreSQL's major version; '' if there is no data."""
+        return read(self.inside("PG_VERSION")).strip()
+
+    def _control(self, start: int, end: int) -> int:
+        try:
+            with open(self.inside("global", "pg_control"), "rb") as file:
+                return int.from_bytes(file.read(end)[start:], sys.byteorder)
+        except OSError:
+            return 0
+
+    def system(self) -> str:
+        """Return the system identifier, or '' if it cannot be read."""
+        return str(self._control(0, 8) or "")
+
+    def shut_down(self) -> bool:
+        """Return whether a primary has written its last checkpoint."""
+        return self._control(16, 20) == SHUT_DOWN
+
+    def empty(self) -> bool:
+        """Return whether no database has a table, a sequence or a tablespace of a user."""
+        files = (name for database in entries(self.inside("base")) for name in entries(self.inside("base", database)))
+        return not entries(self.inside("pg_tblspc")) and not any(
+            name.isdigit() and int(name) >= FIRST_USER_OID for name in files
+        )
+
+    def cluster_system(self) -> str:
+        """Return the system identifier of the cluster's database as this node remembers it, or ''."""
+        known = read(self.beside("system")).strip()
+        return known if known.isdigit() else ""
+
+    def remember(self, system: str) -> None:
+        if self.cluster_system() != system:
+            self.mark("system", f"{system}\n", durable=True)
+
+    def program(self, name: str) -> str:
+        """Return the path of a PostgreSQL program for the data's version, or of the newest version if there is no data."""
+        newest = sorted((each for each in entries(BINARIES) if each.isdigit()), key=int, reverse=True)
+        paths = (f"{BINARIES}/{version}/bin/{name}" for version in (self.version, *newest))
+        return next((path for path in paths if os.path.exists(path)), name)
+
+    def debian(self) -> str:
+        """Return the directory in /etc/postgresql that configures this data, or ''."""
+        versions = [self.version] if self.version else entries(CONFIGURATIONS)
+        places = [f"{CONFIGURATIONS}/{each}/{name}" for each in versions for name in entries(f"{CONFIGURATIONS}/{each}")]
+        for place in places:
+            named = re.findall(r"^\s*data_directory\s*=?\s*'(.*?)'", read(f"{place}/postgresql.conf"), re.MULTILINE)
+            if named and os.path.realpath(named[-1]) == os.path.realpath(self.path):
+                return place
+        usual = f"{CONFIGURATIONS}/{self.version}/{os.path.basename(self.path)}"
+        return usual if usual in places and not re.search(r"(?m)^\s*data_directory", read(f"{usual}/postgresql.conf")) else ""
+
+    def config(self) -> str:
+        """Return the path of postgresql.conf."""
+        own = self.inside("postgresql.conf")
+        return own if os.path.exists(own) or not self.debian() else f"{self.debian()}/postgresql.conf"
+
+    def configure(self, **settings: str | None) -> bool:
+        """Change settings in postgresql.auto.conf, also while no server runs; None removes one. Returns whether it changed."""
+        path = self.inside("postgresql.auto.conf")
+        before = read(path).splitlines()
+        lines = [line for line in before if line.partition("=")[0].strip().lower() not in settings]
+        for name, value in settings.items():
+            if value is not None:
+                lines.append(f"{name} = '" + value.replace("\\", "\\\\").replace("'", "''") + "'")
+        if changed := sorted(lines) != sorted(before):
+            self.write(path, "".join(f"{line}\n" for line in lines))
+        return changed

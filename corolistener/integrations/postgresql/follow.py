@@ -1,0 +1,134 @@
+"""The verbs `follow` and `rejoin`. Data is replaced only for a known reason, never just because it does not stream."""
+
+from contextlib import suppress
+
+from corolistener.core.model import databases
+from corolistener.core.model.databases import END, Server, fork
+from corolistener.integrations.postgresql import postmaster, resync, survey, upstream
+from corolistener.integrations.postgresql.connection import Link, NoAnswer
+from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say
+from corolistener.integrations.postgresql.directory import Directory
+
+
+def follow(data: Directory, anew: bool = False) -> None:
+    """Make the local server a standby of the primary. `anew`: replace the data, whatever it is. Raises Failure."""
+    data.lock()
+    if postmaster.writable(data):
+        postmaster.stop(data)
+    address, damage = fact("PRIMARY"), ""
+    # The server starts before there is a primary, because the master compares it with its own before the promotion.
+    try:
+        if data.version or data.marked("rewinding"):
+            _revive(data)
+    except Failure as error:
+        if not (anew or isinstance(error, postmaster.Damaged) or postmaster.lacks_wal(data)):
+            raise
+        damage = str(error)
+    primary = _primary(data, address)
+    system = data.system()
+    if not data.cluster_system() or system in ("", primary.system) or anew:
+        data.remember(primary.system)
+    if not data.version and not data.marked("rewinding"):
+        resync.copy(data, primary)
+    elif system not in ("", primary.system) and not data.marked("rewinding"):
+        _foreign(data, primary, anew)
+    elif damage:
+        _give_up_on_copy(data, damage, anew or data.marked("rewinding"))
+        resync.replace(data, primary, Server(), damage, rewinding=False)
+    elif _followed(data, primary, anew):
+        return
+    primary = _primary(data, address)
+    with Link.local(data, replication="database") as local:
+        _stream(data, local, primary)
+
+
+def rejoin(data: Directory) -> None:
+    follow(data, anew=True)
+
+
+def _revive(data: Directory) -> None:
+    server = postmaster.running(data)
+    if server is not None and server.status != "starting":
+        try:
+            Link.local(data, within_s=10).close()
+        except NoAnswer as error:
+            if not error.silent and server.status != "stopping":
+                raise Failure(f"the local server refuses its owner: {error}", LATER if error.starting else 1) from None
+            say(f"the server is restarted: {error}")
+            postmaster.kill(data)
+    postmaster.start(data)
+
+
+def _primary(data: Directory, address: str) -> Server:
+    try:
+        with Link.remote(data, address) as link:
+            found = survey.ask(link, Server(address=address)).server
+    except NoAnswer as error:
+        refused = "FATAL" in str(error) or "password" in str(error)
+        raise Failure(f"the server at {address} does not answer" + f": {error}" * refused, LATER) from None
+    if found.state != databases.PRIMARY:
+        raise Failure(f"the server at {address} is not a primary yet", LATER)
+    return found
+
+
+def _foreign(data: Directory, primary: Server, anew: bool) -> None:
+    what = f"{data.path} contains another database (system identifier {data.system()})"
+    if not anew:
+        raise Failure(
+            f"{what}, not a copy of the primary's ({primary.system}): if it is not needed, move it away, or let"
+            " `corolistener database rejoin` do that, and this node gets a copy"
+        )
+    resync.replace(data, primary._replace(history=()), Server(), what, rewinding=False)
+
+
+def _give_up_on_copy(data: Directory, why: str, anyway: bool) -> None:
+    """Raise Failure if the data is a new copy. Another copy would fail in the same way, at every retry."""
+    if data.marked("copied") and not anyway:
+        raise Failure(f"the new copy does not work, `corolistener database rejoin` makes another: {why}")
+
+
+def _followed(data: Directory, primary: Server, anew: bool) -> bool:
+    """Return True if the data follows the primary as it is. Otherwise replace it."""
+    with Link.local(data, replication="database") as local:
+        me = survey.ask(local, Server()).server
+        why = "an operator asked for new data" if anew else _diverged(data, me, primary)
+        if not why:
+            try:
+                _stream(data, local, primary)
+            except upstream.Stalled as error:
+                me = survey.ask(local, Server()).server  # it may have replayed more meanwhile
+                why = _diverged(data, me, primary) or str(error)
+                _give_up_on_copy(data, why, isinstance(error, upstream.WalRemoved))
+            else:
+                return True
+        else:
+            with suppress(NoAnswer):
+                me = survey.settle(local, me).server
+    resync.replace(data, primary, me, why, rewinding=me.replayed > fork(me.history, primary.history))
+    return False
+
+
+def _diverged(data: Directory, me: Server, primary: Server) -> str:
+    """Return why this server has what the primary lacks; '' if it has not. Raises Failure if the primary is the stale one."""
+    shared, mine, theirs = fork(me.history, primary.history), me.history[-1], primary.history[-1]
+    if mine != theirs and (theirs in me.history or (theirs.tag and theirs.term < mine.term)):
+        raise Failure(f"the server at {primary.address} has missed the last promotion, so this data is not replaced", LATER)
+    if shared == END and me.replayed > primary.position:
+        shared = _primary(data, primary.address).position  # under load, its first answer is old by now
+    return f"this server has WAL that the server at {primary.address} lacks" if me.replayed > shared else ""
+
+
+def _stream(data: Directory, local: Link, primary: Server) -> None:
+    first: list[int] = []
+
+    def follows(me: survey.Answer) -> bool:
+        if me.server.replayed > fork(me.server.history, primary.history):
+            raise upstream.Stalled("this server has replayed WAL that the primary lacks")
+        if me.server.state != databases.STREAMING or me.server.history != primary.history:
+            return False
+        first.append(me.server.replayed)
+        held = me.blocked or me.waits.endswith("RecoveryApplyDelay")
+        return me.server.replayed >= min(primary.position, first[0] + 1) or (held and me.server.position >= primary.position)
+
+    upstream.attach(data, local, primary, follows)
+    data.unmark("copied")

@@ -1,0 +1,66 @@
+"""Runs one verb of the database hook. vmmgr_hooks/database describes the contract, and calls `main`."""
+
+import importlib
+from collections.abc import Callable
+from contextlib import suppress
+
+from corolistener.integrations.postgresql.contract import USAGE, Failure, say
+from corolistener.integrations.postgresql.directory import Directory
+
+MODULES = {
+    "promote": "promote",
+    "demote": "demote",
+    "kill": "demote",
+    "follow": "follow",
+    "rejoin": "follow",
+    "status": "report",
+    "health": "report",
+}
+"""The module of each verb. Only that module is imported."""
+EXPLAINED = ("promote", "follow", "rejoin")
+"""The verbs whose last failure `status` reports."""
+
+
+def main(words: list[str]) -> int:
+    """Run one verb and return the exit status."""
+    verb = words[0] if len(words) == 1 else ""
+    try:
+        if verb not in MODULES:
+            raise Failure(f"usage: database {'|'.join(MODULES)} (--help explains)", USAGE)
+        data = Directory.given()
+        work = _load(verb)
+        with data.as_owner():
+            _perform(verb, work, data)
+    except Failure as error:
+        say(str(error))
+        return error.code
+    return 0
+
+
+def _load(verb: str) -> Callable[[Directory], None]:
+    name = f"{__package__}.{MODULES[verb]}"
+    if MODULES[verb] != "demote":
+        try:
+            importlib.import_module("psycopg2")
+        except ImportError:
+            importlib.import_module("site").main()  # the launcher skips this search, which is slow
+    try:
+        work: Callable[[Directory], None] = getattr(importlib.import_module(name), verb)
+    except ImportError as error:
+        raise Failure(f"{error}: install python3-psycopg2") from None
+    return work
+
+
+def _perform(verb: str, work: Callable[[Directory], None], data: Directory) -> None:
+    try:
+        try:
+            work(data)
+        except OSError as error:
+            raise Failure(f"{error.filename or verb}: {error.strerror or error}") from None
+    except Failure as error:
+        if verb in EXPLAINED and "another call" not in str(error):
+            with suppress(OSError):
+                data.mark("why", str(error))
+        raise
+    if verb in EXPLAINED:
+        data.unmark("why")

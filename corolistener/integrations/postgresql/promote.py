@@ -1,0 +1,187 @@
+"""The verb `promote`. It gathers the facts for core/model/promotion and obeys. It never rewinds or replaces data."""
+
+import threading
+import time
+
+from corolistener.core.model import databases, promotion
+from corolistener.core.model.databases import Lineage, Server, Succession
+from corolistener.core.model.promotion import Step, Verdict
+from corolistener.integrations.postgresql import postmaster, survey, timelines, upstream
+from corolistener.integrations.postgresql.connection import Link, NoAnswer
+from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say, until
+from corolistener.integrations.postgresql.directory import Directory
+
+PROMOTE_S = 50
+POLLING_S = 3.0
+"""How long one call waits for other servers. The daemon then calls again, with newer reports of the members."""
+
+
+def promote(data: Directory) -> None:
+    """Make the local server the primary. Restarts it if it is dead or hangs. Raises Failure."""
+    data.lock()
+    if not data.version and not data.marked("rewinding"):
+        raise Failure(f"there is no database in {data.path}: it gets a copy once another node is the primary")
+    known = _known(data)
+    # Without the core's knowledge, one call must last for the whole wait.
+    patience_s = POLLING_S if fact("SUCCESSION") else promotion.SILENT_MS / 1000 + 1
+    if postmaster.running(data) is None and known.lineage.system and not data.marked("rewinding"):
+        _obey(promotion.identify(survey.on_disk(data), known))  # a foreign database is not even started
+    peers, began, told = _Peers(data, known.others), time.monotonic(), ""
+    while True:
+        peers.ask(absent_too=bool(told))
+        with _revived(data) as local:
+            me = _settled(data, local)._replace(node=known.node, name=fact("NODE"))
+            waited_ms = known.waited_ms + int((time.monotonic() - began) * 1000)
+            now = known._replace(others=peers.answers(), waited_ms=waited_ms, holding=known.holding or _entitled(me, known))
+            verdict = promotion.decide(me, now)
+            if verdict.step is Step.PROMOTE:
+                _promote(data, local, me, now)
+                return
+            if verdict.step is Step.FETCH and me.state != databases.PRIMARY:
+                _fetch(data, local, verdict)
+                continue
+        if me.state == databases.PRIMARY:  # something else has started it, and it must not accept writes meanwhile
+            postmaster.stop(data)
+            continue
+        hopeless = verdict.step is Step.REFUSE or not (fact("SUCCESSION") or verdict.why.startswith("waiting"))
+        if hopeless or time.monotonic() > began + patience_s:
+            _obey(verdict)
+        if told != verdict.why:
+            say(told := verdict.why)
+        time.sleep(0.1)
+
+
+def _known(data: Directory) -> Succession:
+    """Return what the core knows. A daemon of an earlier release names only the addresses of the members."""
+    members = tuple(Server(address=address) for address in fact("REPLICAS").split())
+    known = databases.loads(fact("SUCCESSION"), Succession(others=()) if fact("SUCCESSION") else Succession(others=members))
+    return known if known.lineage.system else known._replace(lineage=Lineage(data.cluster_system()))
+
+
+def _entitled(me: Server, known: Succession) -> bool:
+    """Return whether a running primary is the result of the last promotion, so that it need not wait for other servers."""
+    if me.state != databases.PRIMARY or not known.lineage.history:
+        return me.state == databases.PRIMARY and not fact("SUCCESSION")
+    last = known.lineage.history[-1]
+    return me.history[-1].term > last.term or (me.history[-1], known.node) == (last, known.lineage.node)
+
+
+def _obey(objection: Verdict | None) -> None:
+    if objection is not None:
+        raise Failure(objection.why, LATER if objection.step is Step.WAIT else 1)
+
+
+def _revived(data: Directory) -> Link:
+    """Return a connection to the local server, which is started or restarted if necessary."""
+    server = postmaster.running(data)
+    if server is not None and server.status == "ready":
+        try:
+            link = Link.local(data, replication="database")
+        except NoAnswer as error:
+            if error.starting:  # the server recovers by itself from the crash of one of its processes
+                raise
+            say(f"the server is restarted: {error}")
+            postmaster.kill(data)
+        else:
+            return link
+    elif server is not None and server.status == "stopping":
+        postmaster.stop(data)
+    postmaster.start(data)
+    return Link.local(data, replication="database")
+
+
+def _settled(data: Directory, local: Link) -> Server:
+    """Return the local server once it has read all the WAL on its disk."""
+    end = time.monotonic() + PROMOTE_S
+    about = survey.on_disk(data)
+    while True:
+        me = survey.ask(local, about)
+        if me.server.state == databases.PAUSED:
+            if "max_" in (why := upstream.paused(data, local)):
+                raise Failure(why)  # a promotion would shut the server down
+            local.rows("select pg_wal_replay_resume()")
+        elif me.blocked:
+            upstream.end_queries(local)
+        elif me.settled:
+            return me.server
+        if time.monotonic() > end:
+            raise Failure("the server is still replaying its WAL", LATER)
+        time.sleep(0.01)
+
+
+class _Peers:
+    """Asks the other servers in parallel. Plain threads load faster than a pool."""
+
+    def __init__(self, data: Directory, reported: tuple[Server, ...]) -> None:
+        self._data = data
+        self._reported = [each._replace(history=(), position=0) for each in reported]
+        self._found = list(self._reported)
+        self._threads: list[threading.Thread] = []
+
+    def ask(self, absent_too: bool) -> None:
+        """Begin to ask. An absent node usually costs a timeout, so it is asked only if the members do not suffice."""
+        self.answers()
+        asked = [index for index, each in enumerate(self._reported) if absent_too or each.state != databases.ABSENT]
+        self._threads = [threading.Thread(target=self._ask, args=(index,), daemon=True) for index in asked]
+        for thread in self._threads:
+            thread.start()
+
+    def answers(self) -> tuple[Server, ...]:
+        for thread in self._threads:
+            thread.join()
+        return tuple(self._found)
+
+    def _ask(self, index: int) -> None:
+        self._found[index] = about = self._reported[index]
+        try:
+            with Link.remote(self._data, about.address) as link:
+                answer = survey.settle(link, about)
+        except NoAnswer as error:
+            if error.starting:
+                self._found[index] = about._replace(state=databases.STARTING)
+            return
+        # A role that may not see what the replay waits for has only the standstill to go by.
+        if answer.settled or not (answer.waits or answer.server.state == databases.PAUSED):
+            self._found[index] = answer.server
+        else:
+            self._found[index] = about._replace(state=databases.STARTING, system=answer.server.system)
+
+
+def _fetch(data: Directory, local: Link, verdict: Verdict) -> None:
+    source = verdict.source
+    say(f"{verdict.why}: fetching the missing WAL from it")
+
+    def reached(me: survey.Answer) -> bool:
+        return me.server.position >= source.position and me.server.history == source.history
+
+    upstream.attach(data, local, source, reached)
+
+
+def _promote(data: Directory, local: Link, me: Server, known: Succession) -> None:
+    if me.state != databases.PRIMARY:
+        for each in known.others:
+            if not each.position and each.state != databases.ABSENT:
+                say(f"the server at {each.address} is not compared: it is {each.state}")
+        timelines.mark(data, me.history[-1].timeline, promotion.next_term(me, known))
+        data.mark("promoting")
+        try:
+            local.rows("select pg_promote(false)")  # its own wait polls only every 100 ms
+        except NoAnswer as error:
+            if not error.silent:
+                data.unmark("promoting")
+            raise Failure(f"pg_promote: {error}") from None
+
+        def writable() -> bool:
+            now = survey.ask(local, me) if local.value("select pg_is_in_recovery()") else None
+            if now is not None and now.blocked:
+                upstream.end_queries(local)
+            return now is None
+
+        try:
+            if not until(writable, PROMOTE_S, 0.005):
+                raise Failure(f"the server is not promoted within {PROMOTE_S} s: see its log", LATER)
+        except NoAnswer as error:
+            raise Failure(f"the server failed during its promotion, see its log: {error}") from None
+    data.unmark("promoting")
+    data.unmark("copied")
+    data.remember(me.system)

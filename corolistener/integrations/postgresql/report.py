@@ -1,0 +1,43 @@
+"""The verbs `status` and `health`. They change nothing and take no lock."""
+
+import json
+import sys
+
+from corolistener.core.model import databases
+from corolistener.integrations.postgresql import kept, postmaster, survey
+from corolistener.integrations.postgresql.connection import Link, NoAnswer
+from corolistener.integrations.postgresql.contract import NOT_PRIMARY, Failure, fact
+from corolistener.integrations.postgresql.directory import Directory, read
+
+HEALTH_S = 2.5
+"""The time limit for the connection, and again for the query."""
+WHY_MOST = 500
+
+
+def status(data: Directory) -> None:
+    """Print the state of the server. Exit with 0 if it accepts writes or soon will, even if it does not answer."""
+    me, primary = survey.local(data).server, postmaster.writable(data)
+    said: dict[str, object] = {
+        "role": "primary" if primary else "standby" if postmaster.running(data) else "stopped",
+        "system": me.system if me.position else None,
+        "timeline": me.history[-1].timeline if me.position else None,
+        "wal": me.position or None,
+        "streams": me.state == databases.STREAMING if me.position and not primary else None,
+    }
+    if fact("REPORT"):
+        why = (read(data.beside("why")) or me.why)[:WHY_MOST]
+        me = me._replace(history=me.history[-databases.BRANCHES_KEPT :], why=why, kept=len(kept.listed(data)))
+        said |= databases.plain(me) | {"system": me.system}
+    print(json.dumps(said))
+    sys.exit(0 if primary else NOT_PRIMARY)
+
+
+def health(data: Directory) -> None:
+    """Raise Failure unless the server is a primary that answers a query."""
+    try:
+        with Link.local(data, HEALTH_S) as link:
+            [(standby,)] = link.rows("select pg_is_in_recovery()", within_s=HEALTH_S)
+    except NoAnswer as error:
+        raise Failure(str(error), 1 if postmaster.running(data) else NOT_PRIMARY) from None
+    if standby:
+        raise Failure("the server is a standby", NOT_PRIMARY)

@@ -1,0 +1,143 @@
+"""Makes the local standby stream from another server, and finds out why it does not."""
+
+import select
+import signal
+import time
+from collections.abc import Callable
+
+import psycopg2
+from psycopg2._psycopg import REPLICATION_PHYSICAL, ReplicationConnection  # psycopg2.extras is slow to load
+
+from corolistener.core.model import databases
+from corolistener.core.model.databases import Server
+from corolistener.integrations.postgresql import postmaster, programs, survey, timelines
+from corolistener.integrations.postgresql.connection import ANSWER_S, Link, NoAnswer, conninfo
+from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say
+from corolistener.integrations.postgresql.directory import Directory
+
+NUDGE_S = 1.0
+STALLED_S = 15.0
+"""How long a standby may make no progress, although nothing is known to prevent it, before its data counts as unfit."""
+WAL_REMOVED = "58P01"
+LIMITS = {
+    "max_connections": "max_connections",
+    "max_worker_processes": "max_worker_processes",
+    "max_wal_senders": "max_wal_senders",
+    "max_prepared_xacts": "max_prepared_transactions",
+    "max_locks_per_xact": "max_locks_per_transaction",
+}
+"""The settings that must not be lower on a standby than on its primary, by their names in pg_controldata."""
+
+
+class Stalled(Failure):
+    """This data cannot be brought up to date by streaming."""
+
+
+class WalRemoved(Stalled):
+    """The other server no longer has the WAL that this server needs next."""
+
+
+def point(data: Directory, address: str, **more: None) -> bool:
+    """Configure the standby to stream from this address. Returns whether that is a change."""
+    wanted = conninfo(data, address, application_name=fact("NODE") or "standby")
+    return data.configure(primary_conninfo=wanted, **more)
+
+
+def attach(data: Directory, local: Link, source: Server, done: Callable[[survey.Answer], bool]) -> None:
+    """Stream from `source` until `done`. Raises Stalled, or another Failure if the data is not the cause."""
+    now = survey.ask(local, Server())
+    if point(data, source.address) or now.server.history != source.history:
+        _reconnect(data, now)
+    elif done(now):
+        return
+    _drop_missing_slot(data, local, source.address)
+    progress, since, nudged = (now.server.replayed, now.server.history), time.monotonic(), time.monotonic()
+    while not done(now):
+        if now.server.state == databases.PAUSED:
+            raise Failure(paused(data, local))
+        if now.blocked and not now.receiver:
+            end_queries(local)  # the next timeline is streamed only after this one is replayed
+        if now.blocked or progress != (now.server.replayed, now.server.history):
+            progress, since = (now.server.replayed, now.server.history), time.monotonic()
+        if time.monotonic() > max(since, nudged) + NUDGE_S:
+            _probe(data, source, now.server)
+            if nudged <= since or not now.receiver:
+                _reconnect(data, now)
+            nudged = time.monotonic()
+        if time.monotonic() > since + STALLED_S:
+            if now.receiver and now.server.position < source.position:
+                raise Failure(f"the server at {source.address} sends nothing", LATER)
+            raise Stalled(f"this server replays nothing of what the server at {source.address} sends")
+        time.sleep(0.02)
+        now = survey.ask(local, Server())
+
+
+def _reconnect(data: Directory, now: survey.Answer) -> None:
+    """A new primary has the address of the old one, so the standby would wait a minute on its dead connection."""
+    if now.receiver:
+        postmaster.tell(now.receiver, signal.SIGTERM)
+    postmaster.reload(data)
+
+
+def end_queries(local: Link) -> None:
+    """End the read-only sessions of a standby. One of them holds up the replay, which it could do for 30 s."""
+    others = "from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid() and state <> 'idle'"
+    if count := local.value(f"select count(pg_terminate_backend(pid)) {others}"):
+        say(f"{count} sessions were ended, because a query held up the replay")
+
+
+def paused(data: Directory, local: Link) -> str:
+    """Return why the replay is paused, and what to do."""
+    said = dict(
+        line.partition(" setting:")[::2] for line in programs.postgresql(data, "pg_controldata", data.path).out.splitlines()
+    )
+    for key, name in LIMITS.items():
+        here, there = int(local.value("select current_setting(%s)", name)), int(said.get(key, 0))
+        if here < there:
+            return f"the replay is paused: {name} is {here} here and {there} on the primary. Raise it, and restart this server"
+    return "the replay is paused: `select pg_wal_replay_resume()` resumes it"
+
+
+def _drop_missing_slot(data: Directory, local: Link, address: str) -> None:
+    """Slots are not replicated. Creating one would fill the disk of that server as soon as this standby is away."""
+    if slot := local.value("show primary_slot_name"):
+        with Link.remote(data, address) as link:
+            if link.sql and link.value("select 1 from pg_replication_slots where slot_name = %s", slot):
+                return
+        say(f"the server at {address} has no slot {slot}: primary_slot_name is cleared")
+        data.configure(primary_slot_name="")
+        postmaster.reload(data)
+
+
+def _probe(data: Directory, source: Server, me: Server) -> None:
+    """Ask for the next WAL as the standby does. Raises WalRemoved, or Failure with the other server's reason."""
+    timeline = max((each for each in source.history if each.begins <= me.position), key=lambda each: each.begins).timeline
+    try:
+        with Link(conninfo(data, source.address, replication="true", application_name="corolistener")) as link:
+            link.sql = False
+            if survey.ask(link, Server()).server.history != source.history:
+                raise Failure(f"the server at {source.address} has changed its timeline", LATER)
+    except NoAnswer as error:
+        code = LATER if error.silent or error.starting or "FATAL" not in str(error) else 1
+        raise Failure(f"the server at {source.address} refuses replication: {error}", code) from None
+    if me.position < source.position and _removed(data, source.address, me.position, timeline):
+        raise WalRemoved(f"the server at {source.address} has removed the WAL that this server needs: raise wal_keep_size")
+
+
+def _removed(data: Directory, address: str, at: int, timeline: int) -> bool:
+    dsn = conninfo(data, address, application_name="corolistener", tcp_user_timeout="5000")
+    try:
+        connection = ReplicationConnection(dsn, replication_type=REPLICATION_PHYSICAL)
+    except psycopg2.Error:
+        return False
+    try:
+        cursor = connection.cursor()
+        cursor.start_replication_expert(f"START_REPLICATION {timelines.lsn(at)} TIMELINE {timeline}")
+        end = time.monotonic() + ANSWER_S
+        while cursor.read_message() is None and time.monotonic() < end:
+            select.select([cursor], [], [], 0.2)
+    except psycopg2.Error as error:
+        return bool(error.pgcode == WAL_REMOVED)
+    finally:
+        connection.close()
+    return False
