@@ -207,15 +207,20 @@ def _links(work: _Work, nodes: Sequence[Element]) -> int:
         groups = {place.pop(key, "") for place in places for key in ("mcast", "addr")} - {""}
         if len(ports) > 1 or len(groups) > 1:
             raise ConfigError(work.path, 0, f"link {link} needs one port and one group: {', '.join(sorted(ports | groups))}")
-        own = _interface(work, link)
-        old, port = "".join(ports), work.number(own, "mcastport")
-        if old and port not in ("", old):
-            work.notes.append(f"link {link} gets the port {port} of its <interface>, not {old}")
-        if port or old:
-            work.add("totem.interface", {"linknumber": str(link), "mcastport": port or old})
-        if group := own.pop("mcastaddr", "") or "".join(groups):
-            work.notes.append(f"link {link} does not need its multicast group {group}: knet sends by unicast")
+        _link(work, link, "".join(ports), "".join(groups))
     return links
+
+
+def _link(work: _Work, link: int, old: str, old_group: str) -> None:
+    """Add the port of a link. Its <interface> overrides the port `old` and the multicast group that cman's elements give."""
+    own = _interface(work, link)
+    port = work.number(own, "mcastport")
+    if old and port not in ("", old):
+        work.notes.append(f"link {link} gets the port {port} of its <interface>, not {old}")
+    if port or old:
+        work.add("totem.interface", {"linknumber": str(link), "mcastport": port or old})
+    if group := own.pop("mcastaddr", "") or old_group:
+        work.notes.append(f"link {link} does not need its multicast group {group}: knet sends by unicast")
 
 
 def _interface(work: _Work, link: int) -> Values:

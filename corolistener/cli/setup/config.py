@@ -196,11 +196,17 @@ def _pull(args: argparse.Namespace) -> int:
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
-    if found.result is Pulled.INSTALLED and (me := next(filter(None, (each.here for each in found.answers)), None)):
+    _follow(wanted, found, before)
+    return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+
+
+def _follow(wanted: "Pull", found: "PullResult", before: bytes) -> None:
+    """Renew this node's certificates if the pull has replaced the file `before`, and has changed the node's addresses."""
+    me, after = next(filter(None, (each.here for each in found.answers)), None), _text(wanted.conf)
+    if me is not None and after != before:
         from corolistener.cli.common import tls
 
-        tls.follow(keys, me, before, _text(wanted.conf))
-    return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
+        tls.follow(wanted.key_paths, me, before, after)
 
 
 def _text(conf: Path) -> bytes:

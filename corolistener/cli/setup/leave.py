@@ -65,8 +65,8 @@ def run(args: argparse.Namespace) -> int:
         if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
-        if args.remove and (warning := _narrow(daemon.request("nodes", {}), me)):
-            complain(f"{warning} once node {me} is removed")
+        if args.remove:
+            _warn_of_margin(daemon.request("nodes", {}), me)
     if not steps.confirmed(args, _plan(args, found, me, unmanaged)):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me):
@@ -75,10 +75,14 @@ def run(args: argparse.Namespace) -> int:
         for unit in systemd.UNITS:
             systemd.disable(unit)
     if args.forget:
-        put_aside(belongings(args, found))
-        for path in certificates.remove():
-            print(f"deleted {path}")
+        _forget(args, found)
     return 0
+
+
+def _forget(args: argparse.Namespace, found: Settings) -> None:
+    put_aside(belongings(args, found))
+    for path in certificates.remove():
+        print(f"deleted {path}")
 
 
 def objection(daemon: Client, status: Status) -> str:
@@ -103,12 +107,13 @@ def objection(daemon: Client, status: Status) -> str:
     return ""
 
 
-def _narrow(members: Members, me: NodeId) -> str:
-    """Return a warning if the other nodes, and the quorum device, have no vote to spare. Otherwise return ""."""
+def _warn_of_margin(members: Members, me: NodeId) -> None:
+    """Print a warning if the other nodes, and the quorum device, have no vote to spare."""
     rest = [each for each in members["nodes"] if each["id"] != me]
     votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
     needed = votes // 2 + 1
-    return render.narrow(here, needed) if votes > 1 and here <= needed else ""
+    if votes > 1 and here <= needed:
+        complain(f"{render.narrow(here, needed)} once node {me} is removed")
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
