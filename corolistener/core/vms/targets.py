@@ -1,6 +1,6 @@
 """Computes the desired state (target) of a VM instance from the VM's placement and this node's lease."""
 
-from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.ids import NodeId
@@ -65,6 +65,7 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
 def _awaits_label(instance: Instance, placed: Placed) -> bool:
     """Return True if the instance's generation label is missing only because the VM is starting or was just adopted."""
     starting = instance.ticket is not None and instance.operation is Operation.START
+    starting = starting or instance.pause is Pause.STARTING  # a user's start has come before ours
     return instance.generation == 0 and (instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation)
 
 
