@@ -47,7 +47,7 @@ STORIES = {
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
     "identity of VMs": ["identity two_vms_of_one_name_are_told_and_neither_is_touched"],
     "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
-    "the manager's hooks": ["relocate_hook"],
+    "the manager's hooks": ["relocate_hook", "vmmanager we_relocate_and_tell_the_manager"],
     "database": [
         "database_hook the_primary_moves_in_order_and_loses_nothing",
         "database under_asynchronous_replication_the_loss_is_counted_and_shown",

@@ -36,6 +36,7 @@ WORDS = {
     "ReleaseLock": "removes the lock file",
     "TakeDatabase": "activates the database",
     "RelocateVms": "asks the manager to relocate the VMs of lost nodes",
+    "TellPlacements": "tells the manager where the VMs are",
     "FollowDatabase": "makes its database follow the master's",
     "StartService": "starts the service",
     "StopService": "stops the service",

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from corolistener.core.configuration import coordinator, reloads
 from corolistener.core.fencing import agents
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import delegation, mastership, standby
+from corolistener.core.mastership import delegation, locations, mastership, standby
 from corolistener.core.membership import connectivity
 from corolistener.core.operators import vm_requests
 from corolistener.core.protocol.events import Finished, Outcome, Result
@@ -37,6 +37,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,
     Owner.DELEGATION: delegation.finished,
+    Owner.LOCATIONS: locations.finished,
     Owner.REQUESTS: vm_requests.finished,
 }
 """The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""

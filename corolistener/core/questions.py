@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from corolistener.core.broken import Broken
+from corolistener.core.mastership import delegation
 from corolistener.core.membership import connectivity
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Report
@@ -68,6 +69,10 @@ class Questions:
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""
         return status_of(self.state, now)
+
+    def claimed(self, name: VmName, uuid: str) -> bool:
+        """Return whether a start of this VM with libvirt asks the master to place the VM on this node."""
+        return delegation.claimed(self.state, name, uuid)
 
     def reason_not_to_start(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
         """Return why this VM must not start on this node now, even if a user starts it; '' if the start is allowed.

@@ -51,7 +51,13 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     delegation.proceed(s, now)
     mastership.fulfil(s, now)
     standby.proceed(s, now)
-    return *mastership.deadline(s), service_limits.deadline(s), ability.deadline(s), s.standby.deadline(), s.delegation.again_at
+    return (
+        *mastership.deadline(s),
+        service_limits.deadline(s),
+        ability.deadline(s),
+        s.standby.deadline(),
+        *delegation.deadline(s),
+    )
 
 
 def _configuration(s: State, now: Instant) -> Deadlines:

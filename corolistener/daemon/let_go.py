@@ -46,6 +46,7 @@ class Programs:
     unit: str | None
     moved: str | None = None
     relocate: str | None = None
+    placed: str | None = None
 
 
 def run(path: str | None) -> int:

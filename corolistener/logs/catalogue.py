@@ -540,6 +540,11 @@ CATALOGUE: dict[str, Entry] = {
         "Run the hook manually: `vmmgr_hooks/service status`.",
         fields=("why",),
     ),
+    "manager-waits": Entry(
+        INFO,
+        "The manager relocates VMs when it starts. Its start waits for proof that these lost nodes run nothing, at most `ms`.",
+        fields=("nodes", "ms"),
+    ),
     "service-stopped": Entry(INFO, "The service has stopped."),
     "service-waits": Entry(
         INFO, "The service is not started yet, because the former master may still be running it.", fields=("former", "ms")

@@ -86,6 +86,7 @@ class Service:
     relocate: Annotated[str | None, kinds.PATH] = None
     timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
     killable: Annotated[bool, kinds.FLAG] = True
+    placed: Annotated[str | None, kinds.PATH] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,6 +271,7 @@ class Settings:
             self.service.hook,
             self.service.moved,
             self.service.relocate,
+            self.service.placed,
             self.database.hook if self.database.directory else None,
         )
         return tuple(hook for hook in hooks if hook is not None)

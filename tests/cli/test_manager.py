@@ -1,15 +1,21 @@
 """`hooks list`, `hooks run`, and the hooks that talk to the manager, with a stand-in for mgrctl."""
 
+import io
 import json
 import shutil
 from pathlib import Path
+from typing import Any
 
 import pytest
 from daemon.serving import Told
 
+from corolistener.cli.checks import vmmanager as check_vmmanager
+from corolistener.cli.checks import vms as check_vms
+from corolistener.cli.checks.findings import Found
 from corolistener.cli.hooks.vmmanager import Host, hosts
+from corolistener.settings.schema import Locks, Paths, Service, Settings, Vmmgr, Vms, shipped_hook
 
-from .conftest import Type
+from .conftest import Type, Typed
 from .test_config import CONF
 
 
@@ -87,3 +93,55 @@ def test_only_members_that_the_manager_allows_get_vms() -> None:
         {"name": "x"},
     ]
     assert hosts(listed, members) == [Host(1, 3, 9), Host(2, 0, None)]
+
+
+def placed(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch, **places: int) -> Typed:
+    (root / "mgrctl.nodes").write_text("id=11 name=rack one ip=10.0.0.1\nid=12 name=n2 ip=10.9.9.9\n")
+    nodes = [{"id": node, "name": f"n{node}", "address": f"10.0.0.{node}"} for node in (1, 2, 3)]
+    facts = {"vms": [{"name": name, "node": node} for name, node in places.items()], "nodes": nodes}
+    monkeypatch.setattr("sys.stdin", io.StringIO(json.dumps(facts)))
+    return typed("hooks", "placed")
+
+
+def test_only_wrong_records_are_corrected(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (root / "mgrctl.vms").write_text("id=1 name=a hostnode=rack one\nid=2 name=b hostnode=11\nid=3 name=c hostnode=12\n")
+    assert placed(typed, root, monkeypatch, a=1, b=2, c=2, unknown=1) == (0, "", "")
+    edits = [line for line in (root / "mgrctl.calls").read_text().splitlines() if "edit" in line]
+    assert edits == ["-m vmmgr vm.edit elid=2 hostnode=12 sok=ok"]
+
+
+def test_a_record_that_stays_wrong_fails_the_call(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert placed(typed, root, monkeypatch, a=1).status == 75
+    (root / "mgrctl.vms").write_text("id=1 name=a hostnode=11\nid=2 name=b hostnode=11\n")
+    done = placed(typed, root, monkeypatch, a=3, b=2)
+    assert (done.status, "1 of 2 VMs: a is on node 3: the manager lists no node" in done.err) == (75, True)
+    assert "name=b hostnode=12" in (root / "mgrctl.vms").read_text()
+    (root / "mgrctl.deaf").touch()
+    assert "`vm.edit` did not change hostnode" in placed(typed, root, monkeypatch, b=1).err
+
+
+@pytest.mark.parametrize(
+    ("service", "other", "level", "said"),
+    [
+        ({}, {}, "error", "both VMmanager and corolistener would relocate"),
+        ({"placed": "/p"}, {}, "error", "does not load its database replica"),
+        ({"placed": "/p", "moved": shipped_hook("moved")}, {}, "error", "does not load its database replica"),
+        ({"placed": "/p", "moved": "/m"}, {}, "ok", "only corolistener relocates"),
+        ({"placed": "/p", "moved": "/m"}, {"locks": Locks("/run")}, "error", "looks for the lock files in /tmp"),
+        ({"placed": "/p", "relocate": "/r"}, {}, "ok", "only VMmanager relocates"),
+        ({"relocate": "/r"}, {}, "warning", "is not told where VMs have moved"),
+        ({}, {"vms": Vms()}, "warning", "no VM is suspended without quorum"),
+    ],
+)
+def test_check_allows_only_one_to_relocate(
+    root: Path, monkeypatch: pytest.MonkeyPatch, service: dict[str, Any], other: dict[str, Any], level: str, said: str
+) -> None:
+    monkeypatch.setattr(check_vms, "HOOK", str(root / "hook"))
+    fixed = {"vmmgr": Vmmgr(mgrctl=str(root / "mgrctl")), "paths": Paths(run=str(root / "run")), "vms": Vms("qemu:///system")}
+    found = Found(Settings(str(root / "corolistener.toml"), service=Service(**service), **(fixed | other)), None, None)
+    [finding] = check_vmmanager.look(found)
+    assert (finding.level, said in finding.text) == (level, True)
+    (root / "hook").unlink()
+    assert any("libvirt's hook" in each.text for each in check_vmmanager.look(found)) == ("vms" not in other)
+    (root / "mgrctl").unlink()
+    assert not list(check_vmmanager.look(found))

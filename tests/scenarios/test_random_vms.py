@@ -34,6 +34,14 @@ def test_a_careless_manager_relocates() -> None:
         assert violation is None, plan.story(violation)
 
 
+@pytest.mark.parametrize("relocates", [False, True])
+def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
+    plan = draw(4, (3, 5), vms=VMS)
+    plan.options.serving = replace(plan.options.serving, relocates=relocates, told=True)
+    violation = play(plan).violation
+    assert violation is None, plan.story(violation)
+
+
 @pytest.mark.long
 def test_fresh() -> None:
     """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""

@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vms
+from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vmmanager, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.common import outputs, render
@@ -229,8 +229,8 @@ def _service(found: Found) -> Iterator[Finding]:
     service = found.settings.service
     if service.unit:
         yield Finding(OK, "service", f"systemd unit {service.unit}")
-    for name, program in (("hook", service.hook), ("moved", service.moved)):
-        if program is None:
+    for name in ("hook", "moved", "relocate", "placed"):
+        if (program := getattr(service, name)) is None:
             continue
         if os.path.isfile(program) and os.access(program, os.X_OK):
             yield Finding(OK, "service", f"{name} {program}")
@@ -422,6 +422,7 @@ HERE = (
     Check("fence agent", fencing.coverage, "the daemon"),
     Check("safety", _safety),
     Check("locks", _locks),
+    Check(vmmanager.TOPIC, vmmanager.look, "the daemon"),
     Check("places", _writable, grave=True),
     Check("room", host.replaceable),
     Check("key", _key),

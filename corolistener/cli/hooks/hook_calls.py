@@ -42,6 +42,7 @@ def called(settings: Settings) -> dict[str, Hook]:
         "database": Hook(database, "[database] directory", ("status", "promote", "demote", "kill", *COPYING)),
         "moved": Hook(settings.service.moved, "[service] moved", ("moved",)),
         "relocate": Hook(settings.service.relocate, "[service] relocate", ("relocate",)),
+        "placed": Hook(settings.service.placed, "[service] placed", ("placed",)),
     }
 
 
@@ -165,8 +166,8 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
         return _copy_facts(settings, me, master)
     if verb == "promote":
         return {"replicas": _replicas(cluster.nodes, me, status)}
-    if verb == "relocate":
-        return _lost(args, status)
+    if verb in ("relocate", "placed"):
+        return _vms(args, status, lost=verb == "relocate")
     if verb == "moved":
         return {"former": master.id if master and master != me else None, "ring": ring}
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
@@ -189,16 +190,16 @@ def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: Status |
     return " ".join(each.address for each in nodes if each.id in members and each != me and each.replication is not False)
 
 
-def _lost(args: argparse.Namespace, status: Status | None) -> dict[str, Any]:
-    """Return the input of the `relocate` hook: the VMs that wait for a new node, and the nodes that accept VMs."""
+def _vms(args: argparse.Namespace, status: Status | None, lost: bool) -> dict[str, Any]:
+    """Return all VMs and nodes. With `lost`, return the VMs that wait for a new node, and the nodes that accept VMs."""
     if not status:
         return {"vms": [], "nodes": []}
     with session.reader(args.config) as daemon:
         known = session.vms(daemon)
-    takers = {each["id"] for each in known["nodes"] if each["takes"]}
-    lost = [vm for vm in known["vms"] if vm["why"] in vmmanager.WAITING]
+    takers = {each["id"] for each in known["nodes"] if each["takes"] or not lost}
+    vms = [vm for vm in known["vms"] if vm["why"] in vmmanager.WAITING or not lost]
     return {
-        "vms": [{"name": vm["name"], "uuid": vm["uuid"], "memory_mib": vm["memory_mib"], "node": vm["node"]} for vm in lost],
+        "vms": [{"name": vm["name"], "uuid": vm["uuid"], "memory_mib": vm["memory_mib"], "node": vm["node"]} for vm in vms],
         "nodes": [{"id": it["id"], "name": it["name"], "address": it["ip"]} for it in status["nodes"] if it["id"] in takers],
     }
 

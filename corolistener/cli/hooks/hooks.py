@@ -16,7 +16,7 @@ from corolistener.effects.vm.managed_list import NAME
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
-ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate")
+ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
 PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"

@@ -35,7 +35,7 @@ format."""
 
 
 def arguments(verbs: Any) -> None:
-    """Add the subcommands `node-changed` and `relocate` to `hooks`."""
+    """Add the subcommands `node-changed`, `relocate` and `placed` to `hooks`."""
     text = "called by the manager: update the nodelist after a node has changed"
     changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
     changed.add_argument("change", choices=("add", "edit", "remove"))
@@ -47,6 +47,8 @@ def arguments(verbs: Any) -> None:
         "relocate", help="called by the daemon: start lost VMs on the manager's nodes with the fewest VMs"
     )
     relocate.set_defaults(perform=partial(_as_hook, _relocate))
+    placed = verbs.add_parser("placed", help="called by the daemon: record the node of each VM in the manager")
+    placed.set_defaults(perform=partial(_as_hook, _placed))
 
 
 def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
@@ -63,12 +65,12 @@ def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace
         return os.EX_TEMPFAIL
 
 
-def nodes(mgrctl: str) -> list[dict[str, str]]:
-    """Return the manager's nodes. mgrctl prints a line `key=value key=value ...` for each node; values may contain spaces.
+def ask(mgrctl: str, function: str, *values: str) -> list[dict[str, str]]:
+    """Call a function of the manager, and return the listed elements, each from a line `key=value key=value ...`.
 
     Raises ConfigError if mgrctl cannot be run, RequestRefused if the manager does not answer.
     """
-    words = [mgrctl, "-m", "vmmgr", "vmhostnode"]
+    words = [mgrctl, "-m", "vmmgr", function, *values]
     try:
         done = subprocess.run(
             words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=MGRCTL_S, check=False
@@ -100,8 +102,8 @@ def _node_changed(args: argparse.Namespace) -> int:
             raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
         return _request(args, "node-add", {"address": address, **wanted})
     if address not in (None, entry.address):
-        why = f"node {args.id} of the nodelist has the address {entry.address}, not {address}: remove it, and add it again"
-        raise RequestRefused("bad-request", why)
+        why = f"node {args.id} of the nodelist has the address {entry.address}, not {address}"
+        raise RequestRefused("bad-request", f"{why}: `corolistener node edit {args.id} --address {address}` changes it")
     replication = {True: "on", False: "off", None: ""}[entry.replication]
     present = {"name": entry.name, "priority": entry.priority, "replication": replication}
     return _request(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
@@ -111,7 +113,7 @@ def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
     """Return the node's new attributes, from the command line or else from the manager. Raises RequestRefused, ConfigError."""
     given = dict(word.partition("=")[::2] for word in args.values)
     if not given:
-        node = next((each for each in nodes(mgrctl) if each["id"] == str(args.id)), None)
+        node = next((each for each in ask(mgrctl, "vmhostnode") if each["id"] == str(args.id)), None)
         if node is None:
             raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
         # Do not copy the node's name from the manager. The manager allows any text as a name, but fence agents rely on the name
@@ -148,29 +150,73 @@ class Host:
 
 
 def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
-    """Return the cluster members that the manager lists and has not blocked. `listed` is the manager's node list.
-
-    Nodes are matched by address, or else by name.
-    """
+    """Return the cluster members that the manager lists and has not blocked. `listed` is the manager's node list."""
     found = []
     for member in members:
-        same = [node for node in listed if node.get("ip") == member["address"]]
-        same += [node for node in listed if member["name"] and node.get("name") == member["name"]]
-        if same and same[0].get("active") != "off" and same[0].get("disabled") != "on":
-            vms, limit = same[0].get("countvm", ""), same[0].get("maxvmcount", "")
+        same = _same(listed, member)
+        if same and same.get("active") != "off" and same.get("disabled") != "on":
+            vms, limit = same.get("countvm", ""), same.get("maxvmcount", "")
             found.append(Host(member["id"], int(vms) if vms.isdecimal() else 0, int(limit) if limit.isdecimal() else None))
     return found
 
 
-def _relocate(args: argparse.Namespace) -> int:
+def _same(listed: list[dict[str, str]], member: dict[str, Any]) -> dict[str, str]:
+    """Return the manager's node with the member's address, or else with its name; {} if the manager has no such node."""
+    same = [node for node in listed if node.get("ip") == member["address"]]
+    same += [node for node in listed if member["name"] and node.get("name") == member["name"]]
+    return same[0] if same else {}
+
+
+def _input(hook: str) -> tuple[dict[str, int], list[dict[str, Any]]] | None:
+    """Return the node of each VM, and the nodes, from the daemon's facts. Print an error and return None for other input."""
     try:
         facts = json.loads("" if sys.stdin.isatty() else sys.stdin.read())
-        names, members = [vm["name"] for vm in facts["vms"]], facts["nodes"]
+        members = [{"id": int(each["id"]), "name": each["name"], "address": each["address"]} for each in facts["nodes"]]
+        return {vm["name"]: int(vm.get("node", 0)) for vm in facts["vms"]}, members
     except (ValueError, KeyError, TypeError):
-        complain("expected the daemon's facts on standard input: `corolistener hooks run relocate --dry-run` shows them")
+        complain(f"expected the daemon's facts on standard input: `corolistener hooks run {hook} --dry-run` shows them")
+        return None
+
+
+def _placed(args: argparse.Namespace) -> int:
+    """Correct the nodes of VMs in the manager. One VM that cannot be corrected does not stop the others."""
+    if (given := _input("placed")) is None:
         return EX_USAGE
+    places, members = given
+    mgrctl = session.load(args.config).vmmgr.mgrctl
+    listed = ask(mgrctl, "vmhostnode")
+    by_id = {member["id"]: _same(listed, member) for member in members}
+    wanted = {name: by_id[node] for name, node in places.items() if node in by_id}  # a removed node has no entry
+
+    def misplaced() -> list[dict[str, str]]:
+        known = (vm for vm in ask(mgrctl, "vm") if vm.get("name") in wanted)
+        return [vm for vm in known if vm.get("hostnode", "") not in map(wanted[vm["name"]].get, ("id", "name"))]
+
+    wrong, refusals = misplaced(), dict[str, str]()
+    for vm in wrong:
+        name = vm["name"]
+        if not wanted[name]:
+            refusals[name] = "the manager lists no node with its address or name"
+            continue
+        try:
+            ask(mgrctl, "vm.edit", f"elid={vm['id']}", f"hostnode={wanted[name]['id']}", "sok=ok")
+        except RequestRefused as error:
+            refusals[name] = error.why
+    if wrong and (wrong := misplaced()):
+        name = wrong[0]["name"]
+        why = refusals.get(name, "`vm.edit` did not change hostnode")
+        complain(
+            f"the manager has the wrong node for {len(wrong)} of {len(places)} VMs: {name} is on node {places[name]}: {why}"
+        )
+    return os.EX_TEMPFAIL if wrong else 0
+
+
+def _relocate(args: argparse.Namespace) -> int:
+    if (given := _input("relocate")) is None:
+        return EX_USAGE
+    names, members = given
     settings = session.load(args.config)
-    allowed = hosts(nodes(settings.vmmgr.mgrctl), members)
+    allowed = hosts(ask(settings.vmmgr.mgrctl, "vmhostnode"), members)
     with connect_admin(settings.paths.run, session.CHANGE_SILENCE_S) as daemon:
         problems = [why for name in names if (why := _start(daemon, name, allowed))]
     if problems:

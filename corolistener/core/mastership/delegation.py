@@ -1,14 +1,18 @@
-"""Lets the service (the VM manager) relocate the VMs of lost nodes (`[service] relocate`).
+"""Decides whether the service (the VM manager) or the planner relocates the VMs of lost nodes (docs/vmmanager.md).
 
-With this setting, the master does not plan relocations. Instead the master calls a hook, and passes the VMs of the nodes that
-are proven to run nothing. The manager only chooses the new nodes. The manager starts each VM through an operator request, which
-the master checks as usual.
+With `[service] relocate`, the master does not plan relocations. The manager chooses the new nodes, in two ways. If it starts
+without the relocated lock, it starts the VMs of lost nodes with libvirt, whose hook asks the daemon. And while VMs of nodes
+with a proof are left, the master passes them to the hook `relocate`. Each start becomes an operator request, which the master
+checks as usual.
 
 The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
 (design.md#delegation).
 """
 
+from corolistener.core.fencing import proofs
 from corolistener.core.ledger import replication
+from corolistener.core.mastership import locations
+from corolistener.core.mastership.duties import DutyName
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed
@@ -17,10 +21,62 @@ from corolistener.core.protocol.actions import RelocateVms
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.ids import Instant, Ticket
+from corolistener.ids import Instant, NodeId, Ticket, VmName
+
+
+def order_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: Instant) -> None:
+    """Adjust the wanted lock files. The manager may start once the service lock exists, and relocates if the other is missing.
+
+    If the planner relocates and the manager is told, the relocated lock comes first. If the manager relocates, the service lock
+    waits for the proofs, and the relocated lock waits for the hook.
+    """
+    serving, relocated = s.config.serving, s.duties.relocated_lock
+    begins = s.role.acting and wanted[DutyName.SERVICE_LOCK] and not s.duties.service_lock.keeps
+    if not (begins and serving.relocates):
+        s.delegation.held_until = None
+    if serving.relocates:
+        if begins and not relocated.keeps and _awaits_proofs(s, now):
+            wanted[DutyName.SERVICE_LOCK] = False
+        if s.delegation.ticket is not None and relocated.had is False:
+            wanted[DutyName.RELOCATED_LOCK] = False
+    elif serving.told and begins:
+        wanted[DutyName.RELOCATED_LOCK], wanted[DutyName.SERVICE_LOCK] = True, relocated.had is True
+
+
+def _awaits_proofs(s: MastershipScope, now: Instant) -> bool:
+    """Return whether the manager's start waits for a proof about a lost node with VMs.
+
+    The wait is limited, because an operator needs the manager most when fencing fails. It is not needed for safety: libvirt's
+    hook refuses a start without a proof.
+    """
+    committed = replication.committed(s) >= s.replica.version.index
+    nodes = [node for node in proofs.awaiting_recovery(s) if not committed or s.replica.ledger.proven(node) is None]
+    if nodes and s.delegation.held_until is None:
+        s.delegation.held_until = Instant(now + s.config.serving.stop_ms)
+        s.out.note(NoteCode.MANAGER_WAITS, nodes=",".join(map(str, nodes)), ms=s.config.serving.stop_ms)
+    return bool(nodes) and s.delegation.held_until is not None and now < s.delegation.held_until
+
+
+def claimed(s: MastershipScope, name: VmName, uuid: str) -> bool:
+    """Return whether a start of this VM with libvirt on this node is the manager's choice of a new node for the VM."""
+    row = s.replica.ledger.placements.get(name)
+    if not s.config.serving.relocates or s.replica.ledger.panic is not None or row is None:
+        return False
+    return row.vm.is_same(uuid) and row.relocatable and _lost(s, row.node)
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
+    """Call the hooks `relocate` and `placed`, as far as they are due."""
+    _relocate(s, now)
+    locations.proceed(s, now)
+
+
+def deadline(s: MastershipScope) -> tuple[Instant | None, ...]:
+    """Return the times at which a hook or the relocated lock is retried, and at which the wait for proofs ends."""
+    return s.delegation.again_at, s.delegation.held_until, s.duties.relocated_lock.retry_at, *locations.deadline(s)
+
+
+def _relocate(s: MastershipScope, now: Instant) -> None:
     """Call the hook `relocate` if the VM manager runs on this node and VMs need relocation.
 
     New VMs are reported at once. Repeated calls for the same VMs have a back-off.
@@ -52,8 +108,12 @@ def _call_hook(s: MastershipScope, owed: list[Placed]) -> None:
 
 def _owed(s: MastershipScope) -> list[Placed]:
     ledger = s.replica.ledger
-    lost = [node for node in ledger.proofs if ledger.proven(node) is not None and not presence.here(s, node)]
+    lost = [node for node in ledger.proofs if _lost(s, node)]
     return [row for node in lost for name in ledger.at.get(node, ()) if (row := ledger.placements[name]).relocatable]
+
+
+def _lost(s: MastershipScope, node: NodeId) -> bool:
+    return s.replica.ledger.proven(node) is not None and not presence.here(s, node)
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

@@ -2,7 +2,16 @@
 
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import address, differences, duties, duty_actions, election, service_limits, standby
+from corolistener.core.mastership import (
+    address,
+    delegation,
+    differences,
+    duties,
+    duty_actions,
+    election,
+    service_limits,
+    standby,
+)
 from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.mastership.election import Candidate
 from corolistener.core.mastership.role import Elected
@@ -228,8 +237,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     planned = _hands_over(s, now)
     service_limits.bound(s, planned, now)
     wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
-    if s.delegation.ticket is not None and s.duties.relocated_lock.had is False:
-        wanted[DutyName.RELOCATED_LOCK] = False  # the manager is still relocating
+    delegation.order_locks(s, wanted, now)
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
     _take_up_due(s, wanted, clear, now)

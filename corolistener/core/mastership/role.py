@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.lifecycle import Phase
+from corolistener.core.model.rows import Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.messages import Able
@@ -126,14 +127,37 @@ class Role:
 
 
 @dataclass(slots=True)
+class Locations:
+    """The state of the calls to the hook `placed`.
+
+    - `known`: the UUID and the node of each VM, as the manager has confirmed them or is being told by the call in flight.
+    - `compared`: the version of the ledger from which `known` was taken.
+    """
+
+    ticket: Ticket | None = None
+    known: dict[VmName, tuple[str, NodeId]] = field(default_factory=dict)
+    compared: Version | None = None
+    failures: int = 0
+    again_at: Instant = Instant(0)
+    refresh_at: Instant = Instant(0)
+
+    def forget(self) -> None:
+        """Make the next call pass all VMs."""
+        self.known, self.compared, self.refresh_at = {}, None, Instant(0)
+
+
+@dataclass(slots=True)
 class Delegation:
     """The state of the calls to the hook `relocate`.
 
     - `reported`: the name and generation of each VM that was passed to the hook and is not relocated yet.
     - `calls`: the number of calls that have finished since a VM was last added to `reported`.
+    - `held_until`: the latest time at which the manager is started although proofs are missing; None if it does not wait.
     """
 
     ticket: Ticket | None = None
     reported: frozenset[tuple[VmName, int]] = frozenset()
     calls: int = 0
     again_at: Instant = Instant(0)
+    held_until: Instant | None = None
+    locations: Locations = field(default_factory=Locations)

@@ -86,12 +86,14 @@ class Serving:
       other nodes wait that long.
     - `promotes`: True if the service has a PostgreSQL server on every node, and the master's server is the primary.
     - `relocates`: True if the service, not the planner, chooses new nodes for the VMs of lost nodes.
+    - `told`: True if the service is told on which node each VM is.
     """
 
     stop_ms: int = 60_000
     killable: bool = True
     promotes: bool = False
     relocates: bool = False
+    told: bool = False
 
     @property
     def announced_ms(self) -> int:

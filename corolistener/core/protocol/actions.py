@@ -409,7 +409,16 @@ class RelocateVms:
     nodes: tuple[NodeEntry, ...]
 
 
-BackgroundAction = FollowDatabase | RelocateVms
+@dataclass(frozen=True, slots=True)
+class TellPlacements:
+    """Run the hook `placed`, which records the nodes of these VMs in the manager. `nodes`: the nodelist."""
+
+    ticket: Ticket
+    vms: tuple[Placed, ...]
+    nodes: tuple[NodeEntry, ...]
+
+
+BackgroundAction = FollowDatabase | RelocateVms | TellPlacements
 
 
 @dataclass(frozen=True, slots=True)

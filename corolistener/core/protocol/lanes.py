@@ -39,6 +39,7 @@ from corolistener.core.protocol.actions import (
     TakeDatabase,
     TakeLock,
     TellExpected,
+    TellPlacements,
     TicketedAction,
     WithdrawConfig,
 )
@@ -55,6 +56,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
         case TakeLock() | ReleaseLock():
             return "lock"
         case TakeDatabase() | FollowDatabase() | RelocateVms() | StartService() | StopService() | KillService():
+            return "service"
+        case TellPlacements():
             return "service"
         case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig() | ReloadConfig() | MendConfig():
             return "config"

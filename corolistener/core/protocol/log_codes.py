@@ -47,6 +47,7 @@ class NoteCode(Enum):
     INELIGIBLE = "ineligible"
     SERVICE_WAITS = "service-waits"
     SERVICE_WAITS_FOR_PROOF = "service-waits-for-proof"
+    MANAGER_WAITS = "manager-waits"
     ADDRESS_HELD = "address-held"
     ADDRESS_DROPPED = "address-dropped"
     ADDRESS_LOST = "address-lost"

@@ -23,6 +23,7 @@ class Owner(Enum):
     DUTIES = "duties"
     STANDBY = "standby"
     DELEGATION = "delegation"
+    LOCATIONS = "locations"
     REQUESTS = "requests"
 
 

@@ -367,6 +367,7 @@ class Node:
                 settings.service.killable,
                 settings.database.directory is not None,
                 settings.service.relocate is not None,
+                settings.service.placed is not None and self._vms.uri is not None,
             ),
             pid=os.getpid(),
         )

@@ -34,8 +34,7 @@ def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
         said |= _said(table, vms if table == "vms" else getattr(settings, table), keys)
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
-    if settings.service.relocate is not None:
-        said["service.relocate"] = "yes"
+    said |= {f"service.{hook}": "yes" for hook in ("relocate", "placed") if getattr(settings.service, hook) is not None}
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))

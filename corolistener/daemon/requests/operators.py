@@ -97,12 +97,21 @@ class Operators:
 
     @verb("may-start", CLIENT)
     async def _may_start(self, request: Request) -> MayStart:
-        """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`."""
+        """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`.
+
+        With `[service] relocate`, root's question about a VM that waits for a new node also places the VM on this node.
+        """
         name, uuid, disks = requests.start_in(request.args)
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
+        if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):
+            claim, by = StartRequest(name, self.node.config.me), self._by(request)
+            try:
+                await self._ask(lambda number: RequestMade(number, claim, by), lambda _: None)
+            except RequestRefused as refused:
+                return {"may": False, "why": refused.why}
         reason = partial(self.node.reason_not_to_start, name, uuid, sharing)
         why = "" if await until(self.node.stepped, lambda: not reason(), MAY_S) else reason()
         return {"may": not why, "why": why}

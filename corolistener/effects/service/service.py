@@ -24,6 +24,7 @@ from corolistener.core.protocol.actions import (
     StartService,
     StopService,
     TakeDatabase,
+    TellPlacements,
 )
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.service import processes
@@ -58,6 +59,7 @@ class Programs(Protocol):
     - `hook` starts and stops the service. The hook receives `unit`, the name of the service's systemd unit.
     - `moved`, if set, runs after the service has moved to this node.
     - `relocate`, if set, chooses new nodes for lost VMs.
+    - `placed`, if set, records the nodes of VMs in the service.
     """
 
     @property
@@ -68,6 +70,8 @@ class Programs(Protocol):
     def moved(self) -> str | None: ...
     @property
     def relocate(self) -> str | None: ...
+    @property
+    def placed(self) -> str | None: ...
 
 
 class Service:
@@ -154,7 +158,9 @@ class Service:
             case FollowDatabase():
                 return await self._of_database("FollowDatabase", "follow", primary=action.primary, node=action.name)
             case RelocateVms():
-                return await self._relocate(action)
+                return await self._about_vms(action, self._programs.relocate, "relocate")
+            case TellPlacements():
+                return await self._about_vms(action, self._programs.placed, "placed")
             case TakeDatabase(stale=True):
                 return Outcome(Result.FAILED, NO_REPLICA)
             case TakeDatabase():
@@ -166,8 +172,8 @@ class Service:
                 more = {"former": action.former, "ring": str(action.until.ring)}
                 return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
 
-    async def _relocate(self, action: RelocateVms) -> Outcome:
-        if self._programs.relocate is None:
+    async def _about_vms(self, action: RelocateVms | TellPlacements, program: str | None, verb: str) -> Outcome:
+        if program is None:
             return Outcome(Result.SUPERSEDED)  # the hook has been removed from the settings meanwhile
         facts: dict[str, Fact] = {
             "vms": [
@@ -176,7 +182,7 @@ class Service:
             ],
             "nodes": [{"id": node.id, "name": node.name, "address": node.address} for node in action.nodes],
         }
-        return await self._outcome("RelocateVms", self._programs.relocate, "relocate", facts)
+        return await self._outcome(type(action).__name__, program, verb, facts)
 
     async def _of_database(self, action: str, verb: str, **facts: str) -> Outcome:
         """Run the hook that controls the service's PostgreSQL server. Returns DONE at once if no database is configured."""

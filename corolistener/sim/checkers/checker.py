@@ -16,6 +16,7 @@ from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.install import InstallChecker
 from corolistener.sim.checkers.lease import LeaseChecker
+from corolistener.sim.checkers.manager import ManagerChecker
 from corolistener.sim.checkers.master import MasterChecker
 from corolistener.sim.checkers.messages import MessageChecker
 from corolistener.sim.checkers.progress import ProgressChecker
@@ -30,6 +31,7 @@ from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
 from corolistener.sim.checkers.votes import ClaimChecker
 from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world import manager
 from corolistener.sim.world.world import World
 
 
@@ -56,6 +58,7 @@ RULES: tuple[type[Rule], ...] = (
     Promises,
     Pauses,
     VmChecker,
+    ManagerChecker,
     ProgressChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
@@ -152,7 +155,7 @@ def unsettled(world: World, partly: bool = False) -> str | None:
         return f"acting: {acting}"
     why = _member_unsettled(states) or _facts_missing(world, sorted(states), acting[0])
     if why is None and world.vm_world is not None:
-        why = settled.unsettled(world, world.vm_world, states)
+        why = settled.unsettled(world, world.vm_world, states) or manager.misinformed(world, acting[0])
     return why
 
 

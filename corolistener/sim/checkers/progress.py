@@ -60,7 +60,15 @@ class ProgressChecker(Rule):
             return
         times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
         if None not in times:
-            yield "the service is not started", max([health.ready_at(), *filter(None, times)])
+            free_at = max([health.ready_at(), *filter(None, times)])
+            yield "the service is not started", max([free_at, *self._manager_free_at(free_at)])
+
+    def _manager_free_at(self, free_at: int) -> Iterator[int]:
+        """Yield, for each lost node with VMs, when a manager that relocates VMs no longer waits for the proof."""
+        health, serving = self.health, self.world.options.serving
+        for node in health.ledger().at if serving.relocates and self.world.vm_world is not None else ():
+            if not health.works(node) and health.ledger().at[node]:
+                yield min(free_at + serving.stop_ms, health.proven_at(node) or free_at + serving.stop_ms)
 
     def _released_at(self, node: NodeId) -> int | None:
         """Return the time by which the majority knows that a node does not run the service; None if it cannot know."""

@@ -25,6 +25,7 @@ from corolistener.core.protocol.actions import (
     StopService,
     TakeDatabase,
     TakeLock,
+    TellPlacements,
     TicketedAction,
     WithdrawConfig,
 )
@@ -200,6 +201,8 @@ def fault_of(action: TicketedAction) -> str:
             return "service-stop"
         case RelocateVms():
             return "relocate"
+        case TellPlacements():
+            return "placed"
         case HoldAddress():
             return "address"
         case ReloadConfig():
@@ -219,6 +222,7 @@ LATENCY_MS: dict[type[object], tuple[int, int, int]] = {
     ReleaseLock: (1, 0, 10),
     TakeDatabase: (100, 0, 3000),
     FollowDatabase: (200, 50, 20_000),
+    TellPlacements: (300, 50, 3000),
     RelocateVms: (300, 50, 3000),
     StartService: (300, 50, 3000),
     StopService: (200, 20, 900),

@@ -83,7 +83,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         database="database" in words,
         two_node="two_node" in words,
         quorum=read_quorum(words),
-        serving=Serving(promotes="postgresql" in words, relocates="manager" in words),
+        serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
     )
     if options.quorum.votes and len(options.quorum.votes) != int(count):
         raise ValueError(f"{count} nodes need as many votes: votes=1,1,...")

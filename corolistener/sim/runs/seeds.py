@@ -128,6 +128,7 @@ class Plan:
             *["database"] * o.database,
             *["postgresql"] * o.serving.promotes,
             *["manager"] * o.serving.relocates,
+            *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
             *o.quorum.words(),
             *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),

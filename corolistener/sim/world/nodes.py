@@ -33,7 +33,7 @@ from corolistener.core.protocol.messages import Heartbeat, Message
 from corolistener.engine.ports import Effect
 from corolistener.engine.pump import Pump
 from corolistener.engine.transport import Heard
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.corosync.rings import decoded
 from corolistener.sim.corosync.totem import Totem
 from corolistener.sim.corosync.votequorum import FileRead
@@ -228,6 +228,8 @@ class Nodes(ABC):
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
         self.looked, self.requests = -PULSE_MS, 0
+        self.manager: dict[VmName, NodeId] = {}
+        """The node of each VM in the records of the manager."""
         self.sent: dict[type[Message], tuple[int, NodeId]] = {}
         """For each message type, the send time and the sender of the newest message. Delivery always takes at least 1 ms."""
         self.struck: list[tuple[int, str]] = []
