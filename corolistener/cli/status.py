@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import cast
 
-from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common import health_text, render, session, vm_text
 from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
@@ -75,6 +75,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
         yield "doing", _doing(status)
     yield from _cloud_ip(status["address"])
     yield "service", _service(status)
+    yield from _health(status)
     yield from _configuration(status)
     yield "ledger", _ledger(status["ledger"])
     for debt in status["owed"]:
@@ -100,6 +101,14 @@ def _service(status: Status) -> str:
     """Return the state of the service and its lock files."""
     taken = [name for name in ("service", "relocated") if status["locks"][name]]
     return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
+
+
+def _health(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield the status lines about the master's duties and the network. They are the same on every member."""
+    for line in health_text.lines(status["health"], status["master"], vm_text.names_of(status["nodes"])):
+        text = f"{line.topic} {line.text}" if line.topic in ("cloud IP", "database", "service") else line.text
+        label = "health" if text != line.text else line.topic
+        yield label, render.coloured(text, render.RED) if line.level == "error" else text
 
 
 def _configuration(status: Status) -> Iterator[tuple[str, str]]:

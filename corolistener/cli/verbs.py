@@ -36,6 +36,7 @@ VERBS = {
     "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
     "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
     "fence": "power off a lost node, test its fence agents, or confirm that it runs no VMs",
+    "service": "pause or resume the watching of service and database; clear: forget failures",
     "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
     "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
     "recover": "leave panic mode and resume managing VMs",

@@ -6,7 +6,7 @@ from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.mastership import ability
+from corolistener.core.mastership import ability, health
 from corolistener.core.membership import view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
@@ -53,6 +53,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
         case Heartbeat(ring, count, stored):
             if ring == s.group.ring:
                 replication.heartbeat_delivered(s, sender, stored)
+                health.heard(s, sender, message.duties)
                 if sender == s.me:
                     s.lease.came_back(count)
                 else:

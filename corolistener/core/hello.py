@@ -1,6 +1,7 @@
 """Builds the Hello that a node sends when a view is formed, with data from all packages of the core."""
 
 from corolistener.core.ledger import witnesses
+from corolistener.core.mastership import ability
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import HelloDue
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
@@ -43,6 +44,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         first=s.elected.first,
         starting=s.elected.starting,
         unable=s.ability.unable,
+        health=ability.health(s),
         pending=tuple(sorted({*s.group.pending, *s.processes.newcomers})),
         running=s.local_file.running,
         ledger=s.replica.version,

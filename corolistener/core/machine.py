@@ -10,7 +10,7 @@ from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, address, mastership, service_limits
+from corolistener.core.mastership import ability, address, health, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
@@ -33,6 +33,7 @@ from corolistener.core.protocol.events import (
     DefinitionsListed,
     Delivered,
     DeviceCame,
+    DutyChecked,
     Event,
     Finished,
     GroupChanged,
@@ -49,9 +50,11 @@ from corolistener.core.protocol.events import (
     QuorumChanged,
     RequestMade,
     RingChanged,
+    RingLinksChanged,
     SendingLost,
     Speaking,
     TimePassed,
+    UplinksChanged,
     VotesCounted,
     WatchdogArmed,
 )
@@ -63,6 +66,7 @@ from corolistener.core.vms import abandonment, departure, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
+Watched = DutyChecked | UplinksChanged | RingLinksChanged
 
 
 class Core(Questions):
@@ -133,12 +137,22 @@ class Core(Questions):
                 transport.bad_message(s, sender, why)
             case SendingLost() | Speaking():
                 reactions.take(s, transport.carried(s, event, now), now)
-            case HoldingsFound() | Probed() | CorosyncConfigVersion() | WatchdogArmed() | Linked() | LinksSurveyed():
+            case (
+                HoldingsFound()
+                | Probed()
+                | CorosyncConfigVersion()
+                | WatchdogArmed()
+                | Linked()
+                | LinksSurveyed()
+                | DutyChecked()
+                | UplinksChanged()
+                | RingLinksChanged()
+            ):
                 self._told(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
                 address.heard(s, event, now)
-            case Configured(config):
-                self._configured(config)
+            case Configured(config, reloaded):
+                self._configured(config, reloaded)
             case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
                 self._asked(event, now)
             case LedgerRecalled():
@@ -193,7 +207,9 @@ class Core(Questions):
                 assert_never(event)
 
     def _told(
-        self, event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed, now: Instant
+        self,
+        event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
+        now: Instant,
     ) -> None:
         """Handle an event that reports a change on the local machine."""
         s = self.state
@@ -213,15 +229,23 @@ class Core(Questions):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
                 connectivity.surveyed(s, event)
+            case DutyChecked():
+                health.checked(s, event, now)
+            case UplinksChanged():
+                ability.uplinks_changed(s, event, now)
+            case RingLinksChanged():
+                connectivity.ring_links_changed(s, event)
             case _:
                 assert_never(event)
 
-    def _configured(self, config: Config) -> None:
+    def _configured(self, config: Config, reloaded: bool) -> None:
         s, announced = self.state, admission.announced(self.state)
         old, s.config = s.config, config
         view_changes.shorten(s, config.timing.lease_ms)
         service_limits.shorten(s)
         address.configured(s, old.cloud)
+        if reloaded:
+            ability.clear(s)
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
         s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
         s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from corolistener.core.broken import Broken
-from corolistener.core.mastership import delegation
+from corolistener.core.mastership import delegation, health
 from corolistener.core.membership import connectivity
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Report
@@ -65,6 +65,10 @@ class Questions:
     def surveys_links(self) -> bool:
         """Whether this node needs to know which nodes can reach each other (`LinksSurveyed`)."""
         return self.broken is None and connectivity.wanted(self.state)
+
+    def to_check(self) -> dict[str, int]:
+        """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""
+        return health.to_check(self.state)
 
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""

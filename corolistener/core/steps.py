@@ -9,7 +9,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, delegation, mastership, service_limits, standby
+from corolistener.core.mastership import ability, delegation, health, mastership, service_limits, standby
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, vm_requests
@@ -49,12 +49,16 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     watchdog.switch(s)  # before any duty or VM is started, because both wait for the watchdog
     mastership.forget(s, now)
     delegation.proceed(s, now)
+    health.proceed(s, now)  # before the duties are taken, so that a repair begins in this pass
     mastership.fulfil(s, now)
+    health.report(s, now)
+    ability.say(s)
     standby.proceed(s, now)
     return (
         *mastership.deadline(s),
         service_limits.deadline(s),
-        ability.deadline(s),
+        *ability.deadline(s, now),
+        *health.deadline(s),
         s.standby.deadline(),
         *delegation.deadline(s),
     )

@@ -34,7 +34,7 @@ from corolistener.effects.fencing.watchdog import Device
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.keys.rotation import Keyring
-from corolistener.effects.peer.links import RecentLinks, Survey
+from corolistener.effects.peer.links import RecentLinks, RingLinks, Survey
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.state import directories, state_lock
 from corolistener.effects.store import sharing
@@ -181,6 +181,8 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "watching": conf_edits.watch(node),
         "reminding": _remind(node),
         "probing": node.probes.run(),
+        "echoing": node.addresses.uplinks.run(),
+        "linking": RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe).watch(),
     }
 
 

@@ -3,7 +3,7 @@
 The event store records the same facts, so the command can also explain past states.
 """
 
-from corolistener.wire.answers.status import FileVersion, Node, Status
+from corolistener.wire.answers.status import FileVersion, Health, Node, Status
 from corolistener.wire.answers.typed import TypedDict
 from corolistener.wire.answers.vms import Carrier
 
@@ -15,6 +15,7 @@ class ClusterFacts(FileVersion):
     master: int | None
     waits_for: list[int]
     epoch: str | None
+    health: Health
 
 
 class Owed(TypedDict):
@@ -38,11 +39,13 @@ def overview(status: Status, carriers: list[Carrier]) -> tuple[ClusterFacts, lis
     - `status`: the answer to the `status` request.
     - `carriers`: the list of nodes from the answer to the `vms` request.
     """
+    troubled = [each for each in status["health"]["duties"] if each["state"] in ("failed", "unwatched") or each["failures"]]
     cluster = ClusterFacts(
         quorate=status["quorate"],
         master=status["master"],
         waits_for=status["waits_for"],
         epoch=status["epoch"],
+        health={**status["health"], "duties": troubled},
         version=status["config"]["version"],
         sha256=status["config"]["sha256"],
     )

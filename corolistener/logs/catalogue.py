@@ -260,6 +260,27 @@ CATALOGUE: dict[str, Entry] = {
         "No action is needed if `admitted` follows. Otherwise, `corolistener status` shows what is outdated on that node.",
         fields=("node", "epoch"),
     ),
+    "duty-failed": Entry(
+        ERROR,
+        "The master's cloud IP, database or service does not work. The master tries to repair it.",
+        "Find the cause in `why` and in the log of the service or database.",
+        fields=("duty", "why", "failures"),
+    ),
+    "duty-given-up": Entry(
+        ERROR,
+        "A duty has failed more often than `[service] max_restarts`. An able node takes over, if there is one.",
+        "Fix the cause on this node, then run `corolistener service clear`.",
+        fields=("duty", "why", "failures"),
+    ),
+    "duty-repaired": Entry(
+        INFO, "A duty of the master works again, `ms` after its failure was noticed.", fields=("duty", "ms")
+    ),
+    "duty-unwatched": Entry(
+        WARNING,
+        "The hook does not report whether the service or database works, so a failure would not be repaired.",
+        "Make the hook's `status` (database: `health`) exit with 0 if it works, and with 3 if not.",
+        fields=("duty", "why"),
+    ),
     "effect-failed": Entry(
         ERROR,
         "An action has failed for the reason shown, and will be retried.",
@@ -305,6 +326,12 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "fenced": Entry(INFO, "A node has been switched off.", fields=("node",)),
     "fencing": Entry(INFO, "A fence agent is asked to switch a node off.", fields=("node", "tries")),
+    "handed-over": Entry(
+        WARNING,
+        "This node is unable to be master, and hands over to the node `to`. `duty` is the failed duty, if any.",
+        "Fix the reported problem on this node.",
+        fields=("duty", "to", "why"),
+    ),
     "held-not-written": Entry(
         WARNING,
         "The daemon cannot write the file in the run directory that lists this node's cloud IP, locks and service.",
@@ -513,6 +540,13 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "request": Entry(INFO, "An operator has made the request shown.", fields=("verb", "uid", "pid")),
     "ring": Entry(INFO, "corosync has formed a ring of these nodes.", fields=("ring", "nodes")),
+    "ring-link-down": Entry(
+        WARNING,
+        "One of the ring links to a node is down. The ring, migrations and pulls use another link.",
+        "Repair that network before the other link fails too.",
+        fields=("node", "link"),
+    ),
+    "ring-link-up": Entry(INFO, "A ring link to a node works again.", fields=("node", "link")),
     "ring-moves": Entry(INFO, "The ring is delivering messages again.", fields=("ring",)),
     "ring-stalled": Entry(
         WARNING,
@@ -628,6 +662,13 @@ CATALOGUE: dict[str, Entry] = {
         "A node cannot perform the duties of a master, for the reason shown.",
         "Fix the reported problem on that node. Until then, another node takes over.",
         fields=("node", "why"),
+    ),
+    "uplink-back": Entry(INFO, "A network device reaches the network again, or was removed.", fields=("device",)),
+    "uplink-lost": Entry(
+        WARNING,
+        "A network device does not reach the network. The cloud IP or VMs on it are cut off.",
+        "Check cable and switch port. `corolistener status` lists the affected VMs.",
+        fields=("device", "why"),
     ),
     "vacated": Entry(
         INFO, "The daemon on a node has stopped permanently, and everything that it held was released.", fields=("node",)
@@ -805,6 +846,8 @@ CATALOGUE: dict[str, Entry] = {
         "Give the node a hardware watchdog, or read about `weak_watchdogs` in corolistener.toml(5).",
         fields=("why",),
     ),
+    "watching-paused": Entry(INFO, "An operator has paused the repairs of service and database.", fields=("by",)),
+    "watching-resumed": Entry(INFO, "Service and database are repaired again if they fail."),
 }
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
-from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Timing, VmConfig
+from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Serving, Timing, VmConfig
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
 from corolistener.host import trust
@@ -74,6 +74,7 @@ class Cloud:
     ip: Annotated[str | None, kinds.ADDRESS] = None
     device: Annotated[str, kinds.DEVICE] = "vmbr0"
     mask: Annotated[str | None, kinds.MASK] = None
+    probe: Annotated[str | None, kinds.ADDRESS] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,8 @@ class Service:
     timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
     killable: Annotated[bool, kinds.FLAG] = True
     placed: Annotated[str | None, kinds.PATH] = None
+    check_interval_s: Annotated[float, kinds.seconds(0.1, 3600)] = 1.0
+    max_restarts: Annotated[int, kinds.whole(0, 1000)] = Serving().max_restarts
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,6 +279,24 @@ class Settings:
         )
         return tuple(hook for hook in hooks if hook is not None)
 
+    def serving(self, vms: Vms) -> Serving:
+        """Return the core's settings for the service. With the shipped hook, no unit and no VMmanager, there is no service.
+
+        `vms` is the [vms] table with which the daemon was started.
+        """
+        service, database = self.service, self.database
+        hook = service.hook if service.hook != Service().hook else ""
+        return Serving(
+            stop_ms=int(service.timeout_s * 1000),
+            killable=service.killable,
+            promotes=database.directory is not None,
+            relocates=service.relocate is not None,
+            told=service.placed is not None and vms.uri is not None,
+            hook=hook if hook or service.unit or Path(self.vmmgr.mgrctl).exists() else None,
+            database_hook=database.hook if database.hook != Database().hook else "",
+            max_restarts=service.max_restarts,
+        )
+
     def facts(self) -> dict[str, str]:
         """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""
         program = Path(sys.executable).with_name("corolistener")
@@ -442,6 +463,11 @@ class _Reading(Reading):
             line = max(fencing[key].line for key in ("restart_ms", "watchdog_timeout_ms") if key in fencing)
             why = f"restart_ms {restart} must be less than watchdog_timeout_ms {timeout}"
             self.refuse(line, f"{why}: else the watchdog resets a node whose daemon is only being restarted")
+        cloud = self.given["cloud"]
+        if "probe" in cloud and "ip" not in cloud:
+            self.warn(cloud["probe"].line, "cloud.probe has no effect without a cloud IP")
+        elif "probe" in cloud and cloud["probe"].value == cloud["ip"].value:
+            self.refuse(cloud["probe"].line, "cloud.probe: expected another machine, such as the gateway, found the cloud IP")
         self.check_agents()
         self.check_vms()
 

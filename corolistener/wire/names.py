@@ -3,7 +3,7 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, edits, later, reports, rows, view, vm
+from corolistener.core.model import config, edits, health, later, reports, rows, view, vm
 from corolistener.core.protocol import messages, requests
 
 NAMES: dict[type, str] = {
@@ -17,6 +17,8 @@ NAMES: dict[type, str] = {
     edits.SetPriorities: "priorities",
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
+    health.DutyHealth: "duty condition why failures",
+    health.Health: "gave_up uplinks links",
     later.Extra: "kind key text",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"
@@ -39,9 +41,9 @@ NAMES: dict[type, str] = {
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
         "doubted heard weak relied_on stop_ms unattended first unable owner owned pid hypervisor later starting arrival "
-        "ring_wall_s fences agents_by_name"
+        "ring_wall_s fences agents_by_name health"
     ),
-    messages.Heartbeat: "ring count stored protocol",
+    messages.Heartbeat: "ring count stored protocol duties",
     messages.Released: "line",
     messages.Absent: "ring node",
     messages.Farewell: "",
@@ -63,7 +65,7 @@ NAMES: dict[type, str] = {
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
     messages.DutiesReleased: "pid",
-    messages.Able: "why unfenced",
+    messages.Able: "why unfenced health",
     requests.StartRequest: "name node force",
     requests.StopRequest: "name force",
     requests.MoveRequest: "name to live",
@@ -72,4 +74,5 @@ NAMES: dict[type, str] = {
     requests.MaintenanceRequest: "node on drain leaving",
     requests.FenceRequest: "node",
     requests.ForgetRequest: "name",
+    requests.ServiceRequest: "paused",
 }

@@ -71,6 +71,7 @@ REQUESTS: dict[int, type[requests.OperatorRequest]] = {
     5: requests.MaintenanceRequest,
     6: requests.FenceRequest,
     7: requests.ForgetRequest,
+    12: requests.ServiceRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}

@@ -37,6 +37,7 @@ CLUSTER = (
 FAULTS = (
     *("at 0ms address-taken n2", "at 0ms other-settings n1 vms.manage=tagged", "advance 5s"),
     *("identity vm-twin n2 web", "hang n2 vm-start-fails", "vm crash odd on n2", "order n2 maintenance n1", "advance 5s"),
+    *("fault uplink-lost n1 a", "fault ring-link-down n3", "advance 1s"),
 )
 LINK = ("deaf n2 n1", "advance 8s")
 REPAIR = ("hear", "advance 15s")

@@ -152,6 +152,7 @@ def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None
     assert s.ability.unable == ""
     ability.proceed(s, Instant(11_000))
     assert s.ability.unable == "/tmp: read-only"
+    ability.say(s)
     ability.probed(s, Probed(), Instant(20_000))
     ability.probed(s, Probed(("/tmp: read-only",)), Instant(40_000))
     ability.probed(s, Probed(), Instant(41_000))

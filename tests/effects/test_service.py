@@ -363,12 +363,3 @@ def test_every_run_is_logged_with_the_end_of_its_output(hook, tmp_path):
     assert runs == [("hook", "start", 75), ("hook", "stop", -signal.SIGTERM), ("nowhere", "moved", 127)]
     assert (len(entries[0]["output"]), entries[0]["output"][-9:]) == (service.OUTPUT_MOST, "4999\n5000")
     assert entries[1]["output"] == "hangs"
-
-
-def test_a_failed_promotion_is_a_problem_of_this_node_until_one_succeeds(tmp_path):
-    effect = with_database(tmp_path, f"echo no >&2; exit $(cat {tmp_path}/status)")
-    failed = ("database promote: exit 1: no",)
-    for action, status, problems in ((MOVE, 75, ()), (MOVE, 1, failed), (STOP, 0, failed), (MOVE, 0, ())):
-        (tmp_path / "status").write_text(str(status))
-        perform(effect, action)
-        assert effect.problems() == problems

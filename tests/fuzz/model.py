@@ -72,6 +72,8 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
         {"vm": "web", "priority": 3},
     ),
     "vm-forget": ({"vm": "fuzz"},),
+    "service-pause": ({"on": False},),
+    "service-clear": ({},),
     "maintenance": ({"node": 3, "on": False, "drain": True},),
     "fence": ({"node": NOBODY},),
     "join-token": ({}, {"adds": 16}),

@@ -20,7 +20,7 @@ from pathlib import Path
 from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vmmanager, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
-from corolistener.cli.common import outputs, render
+from corolistener.cli.common import health_text, outputs, render, vm_text
 from corolistener.cli.common.parser import Parser
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.protocol import commands
@@ -372,6 +372,8 @@ def _daemon(found: Found) -> Iterator[Finding]:
         if "cannot-serve" in node["why"]:
             why = render.obstacle(node, "cannot-serve")
             yield Finding(ERROR, "daemon", f"node {node['id']} cannot become master: {why}")
+    for line in health_text.lines(status["health"], status["master"], vm_text.names_of(status["nodes"])):
+        yield Finding(*line)
     yield from _compared(status)
     yield from _edited(found, status)
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.common import health_text, render, session, vm_text
 from corolistener.cli.common.history_text import when
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.history import times, why_past
@@ -79,6 +79,8 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
     else:
         yield f"{names[master['id']]} is master, although no node is eligible; its own problems: {_obstacles(master)}"
+    for line in health_text.duties(status["health"], status["master"], names):
+        yield f"the {line.topic} {'is ' * (line.topic == 'watching')}{line.text}"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
         if node is not master:
             yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"

@@ -38,7 +38,9 @@ def count_absence(s: FencingScope, now: Instant) -> None:
         for node in (*out_of_sight(s), *s.fencing.requested, *s.holders.unattended):
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
-            start_grace.wait(s, awaiting_recovery(s), now)
+            start_grace.wait(
+                s, sorted({*awaiting_recovery(s), *(n for n in s.holders.unattended if not presence.here(s, n))}), now
+            )
 
 
 # -- proofs

@@ -2,10 +2,10 @@
 
 `Fencing.met` contains the nodes that some member has seen since the cluster started. A cluster startup means that all daemons
 are new and know nothing about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set
-from the other members. A node is *awaited* if it has VMs in the ledger and is not in `met`. Such a node is not fenced until the
-cluster has had quorum for `start_grace_ms`. Signs of life (its corosync is in the ring, or a knet link to it is connected)
-restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose daemon never starts is eventually
-fenced.
+from the other members. A node is *awaited* if it is not in `met`, and its VMs or the service need a proof that it runs nothing.
+Such a node is not fenced until the cluster has had quorum for `start_grace_ms`. Signs of life (its corosync is in the ring, or
+a knet link to it is connected) restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose
+daemon never starts is eventually fenced.
 
 Only fencing is delayed. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
 See safety rule 16.

@@ -1,68 +1,138 @@
 """Decides whether this node is fit to be master, and reports the result to the members (safety rule 17).
 
-The daemon checks the required directories, network device and hook before they are needed. A persistent problem makes the
-node ineligible. The node becomes eligible again after a much longer time without a problem, so an unstable disk causes
-only one failover."""
+A node is unable for one of three reasons: its machine lacks a directory, device or hook; the device of the cloud IP does not
+reach the network; or it gave up a duty that kept failing (core/mastership/health). The node becomes able again only after a
+much longer time than it took to become unable, so an unstable disk or cable causes only one failover."""
 
 from corolistener.core.fencing import agents
+from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.backoff import Backoff
+from corolistener.core.model.health import WHY_MOST, Health
+from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.protocol.actions import Multicast
-from corolistener.core.protocol.events import Probed
+from corolistener.core.protocol.events import Probed, UplinksChanged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Able
 from corolistener.ids import Instant, NodeId
 
 UNABLE_MS = 10_000
 ABLE_AGAIN_MS = 30_000
-WHY_MOST = 200
-"""Maximum length, in characters, of the reason that is sent to the members."""
+SLAVE_MS, MASTER_MS = 100, 800
+"""How long the uplink must be lost before a slave or the master is unable. The slaves report first, so that the master stays
+if a switch fails for all nodes."""
+NEEDED_MS = 3000
+"""Replaces ABLE_AGAIN_MS for an uplink while the master is unable too."""
+BARRED = Backoff(600_000, 24 * 3_600_000)
+"""How long a node stays unable after it gave up a duty. The time doubles with each handover, until the node has had no failure
+for the longest time. The bar must end, because only a new attempt can show that the cause is fixed."""
 
 
 def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
-    """Record the result of a check (probe) of this node's fitness to be master.
+    """Record the result of a check (probe) of this node's machine."""
+    s.ability.machine.observed("; ".join(event.problems)[:WHY_MOST], now)
 
-    If the first probe after the daemon's start finds a problem, the problem takes effect without the usual delay. Otherwise a
-    daemon restart would make a faulty node eligible as master for a while.
-    """
-    ability, why = s.ability, "; ".join(event.problems)[:WHY_MOST]
-    if not ability.looked and why:
-        ability.unable = why
-    if not ability.looked or bool(why) is not bool(ability.found):
-        ability.since = now
-    ability.looked, ability.found = True, why
-    if ability.unable and why:
-        ability.unable = why
+
+def uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> None:
+    """Record and log which network devices do not reach the network."""
+    old, new = dict(s.ability.uplinks), dict(event.lost)
+    for device in sorted(new.keys() - old.keys()):
+        s.out.note(NoteCode.UPLINK_LOST, device=device, why=new[device])
+    for device in sorted(old.keys() - new.keys()):
+        s.out.note(NoteCode.UPLINK_BACK, device=device)
+    s.ability.uplinks = event.lost
+    device = s.config.cloud.device if s.config.cloud is not None else ""
+    s.ability.uplink.observed(f"device {device}: {new[device]}"[:WHY_MOST] if device in new else "", now)
+
+
+def give_up(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
+    """Make this node unable, because one of its duties keeps failing."""
+    ability = s.ability
+    if now >= ability.barred_until + BARRED.most_ms:
+        ability.handovers = 0
+    ability.gave_up, ability.duty = why[:WHY_MOST], duty
+    ability.barred_until = Instant(now + BARRED.pause_ms(ability.handovers + 1))
+
+
+def forgive(s: MastershipScope) -> None:
+    """Make this node able again after it gave up a duty."""
+    s.ability.gave_up = ""
+
+
+def clear(s: MastershipScope) -> None:
+    """Forget all failures of duties, because an operator reports that their cause is fixed."""
+    forgive(s)
+    s.ability.handovers = 0
+    for duty in s.duties.all():
+        duty.watch.failures = 0
+        duty.watch.check_anew()
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Update whether this node can be master, once the probe result is stable. Report changes to the members."""
+    """Update whether this node can be master, once a problem or its absence is stable. Log a handover."""
     ability = s.ability
-    due = _due(s)
-    if due is not None and now >= due:
-        ability.unable = ability.found
-    peer = s.group.peers.get(s.me)
+    for problem, due in ((ability.machine, _machine_due(s)), (ability.uplink, _uplink_due(s, now))):
+        if due is not None and now >= due:
+            problem.why = problem.found
+    if now >= ability.barred_until:
+        forgive(s)
+    if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
+        duty = "address" if ability.uplink.why else ability.duty if ability.gave_up else ""
+        s.out.note(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
+        ability.handovers += bool(ability.gave_up)
+
+
+def _machine_due(s: MastershipScope) -> Instant | None:
+    """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result."""
+    return _due(s.ability.machine, UNABLE_MS, ABLE_AGAIN_MS)
+
+
+def _uplink_due(s: MastershipScope, now: Instant) -> Instant | None:
+    """Return when the state of the uplink changes this node's eligibility as master.
+
+    The master gives way only if it still hears another member. Otherwise the ring uses the same cable, and the lease decides:
+    a report would arrive only after a short interruption has ended, and would then cause a needless failover.
+    """
+    uplink, master = s.ability.uplink, s.elected.master
+    if master == s.me:
+        heard = [at for node, at in s.group.seen.items() if node != s.me]
+        alone = bool(heard) and max(heard) < uplink.since + MASTER_MS // 2
+        return _due(uplink, max(MASTER_MS, now - uplink.since + SLAVE_MS) if alone else MASTER_MS, 0)
+    peer = s.group.peers.get(master) if master is not None and s.quorate else None
+    return _due(uplink, SLAVE_MS, 0 if peer is None else NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
+
+
+def _due(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:
+    if bool(problem.found) is bool(problem.why):
+        return None
+    return Instant(problem.since + (begins_ms if problem.found else ends_ms))
+
+
+def health(s: MastershipScope) -> Health:
+    """Return this node's health report."""
+    ability = s.ability
+    gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why
+    return Health(gave_up, ability.uplinks, s.connectivity.ring_links.down)
+
+
+def say(s: MastershipScope) -> None:
+    """Send `Able` if the members' record of this node is outdated. Level 1 logs that message as an error, so a change of
+    health alone is not sent there."""
+    ability, peer = s.ability, s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
-    able = Able(ability.unable, agents.unfenced(s))
-    if Able(peer.unable, peer.unfenced) != able and ability.told != (s.group.epoch, able):
+    able = Able(ability.unable, agents.unfenced(s), health(s) if s.group.level >= UNABLE_SINCE else peer.health)
+    if Able(peer.unable, peer.unfenced, peer.health) != able and ability.told != (s.group.epoch, able):
         ability.told = s.group.epoch, able
         s.out.do(Multicast(able))
 
 
 def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
-    """Record whether a member can take the duties of a master, and the errors of its fence agents."""
-    if s.group.able(sender, message.why, message.unfenced) and message.why:
+    """Record whether a member can take the duties of a master, its health, and the errors of its fence agents."""
+    if s.group.able(sender, message) and message.why:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 
 
-def _due(s: MastershipScope) -> Instant | None:
-    """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result."""
-    ability = s.ability
-    if bool(ability.found) is bool(ability.unable):
-        return None
-    return Instant(ability.since + (UNABLE_MS if ability.found else ABLE_AGAIN_MS))
-
-
-def deadline(s: MastershipScope) -> Instant | None:
+def deadline(s: MastershipScope, now: Instant) -> list[Instant | None]:
     """Return when `proceed` must run again."""
-    return _due(s)
+    return [_machine_due(s), _uplink_due(s, now), s.ability.barred_until if s.ability.gave_up else None]

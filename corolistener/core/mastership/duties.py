@@ -8,11 +8,12 @@ from enum import Enum
 
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.config import Timing
+from corolistener.core.model.health import DutyHealth
 from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.events import HoldingsFound, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Out
-from corolistener.ids import Instant, Ticket
+from corolistener.ids import Instant, NodeId, Ticket
 
 AT_ONCE, CALM_MS, LONGEST_PAUSE = 5, 10_000, 16
 """Rate limits for undoing another program's changes to a master resource, such as the cloud IP. The first 5 corrections are
@@ -31,6 +32,36 @@ class DutyName(Enum):
 
 
 @dataclass(slots=True)
+class Watch:
+    """The observed state of one duty (core/mastership/health).
+
+    - `run`: a number that changes whenever earlier checks become stale.
+    - `works`, `why`: the result of the last check. `works` is None if there is no result.
+    - `since`: when the duty was last taken; 0 if it was inherited.
+    - `confirmed`: True if a check has found the duty working since then. `start_ms`: how long that took the last time.
+    - `trusted`: the hook that is known to report a working duty as working.
+    - `failure`, `failed_at`: why and since when the duty does not work; `failure` is '' after the repair.
+    - `failures`, `counted_at`: the number of recent failures, and the time of the last.
+    """
+
+    run: int = 0
+    works: bool | None = None
+    why: str = ""
+    since: Instant = Instant(0)
+    confirmed: bool = False
+    start_ms: int | None = None
+    trusted: str = ""
+    failure: str = ""
+    failed_at: Instant = Instant(0)
+    failures: int = 0
+    counted_at: Instant = Instant(0)
+
+    def check_anew(self) -> None:
+        """Discard the last check, and any check in flight."""
+        self.run, self.works, self.why = self.run + 1, None, ""
+
+
+@dataclass(slots=True)
 class Duty:
     """One resource that a master holds (a duty), such as the cloud IP or the service.
 
@@ -38,6 +69,7 @@ class Duty:
     - `found`: True if the duty was inherited from a previous daemon process of this boot, and is not verified yet.
     - `undone`: True if another program changed the duty's state while an action was in flight.
     - `hard`: True if the latest action kills the service instead of stopping it cleanly.
+    - `established`: True if this master has had the duty. Taking it again is then a repair.
     """
 
     name: DutyName
@@ -52,6 +84,8 @@ class Duty:
     retry_at: Instant = Instant(0)
     disturbances: int = 0
     corrected_at: Instant = Instant(0)
+    established: bool = False
+    watch: Watch = field(default_factory=Watch)
 
     def due(self, wanted: bool, now: Instant) -> bool:
         """Return whether an action must start now to take the duty (if `wanted`) or to release it."""
@@ -92,7 +126,7 @@ class Duty:
     @property
     def attempted(self) -> bool:
         """True if the duty is held, or was tried and is being retried."""
-        return self.had is True or (self.tried and self.toward)
+        return self.had is True or self.established or (self.tried and self.toward)
 
     @property
     def maybe(self) -> bool:
@@ -128,6 +162,8 @@ class Duties:
     """All duties of a master.
 
     `appeared` records, for each device, how often other programs added the cloud IP, and when they last did so.
+    `paused` is True while an operator forbids repairs of the database and the service. `report` is the state of the duties
+    that this node sends in its heartbeats. `heard` has the master and the report in its last heartbeat.
     """
 
     address: Duty = field(default_factory=lambda: Duty(DutyName.ADDRESS))
@@ -136,6 +172,9 @@ class Duties:
     service: Duty = field(default_factory=lambda: Duty(DutyName.SERVICE))
     relocated_lock: Duty = field(default_factory=lambda: Duty(DutyName.RELOCATED_LOCK))
     appeared: dict[str, tuple[int, Instant]] = field(default_factory=dict)
+    paused: bool = False
+    report: tuple[DutyHealth, ...] = ()
+    heard: tuple[NodeId | None, tuple[DutyHealth, ...]] = (None, ())
 
     def adopt(self, found: HoldingsFound, out: Out) -> None:
         """Adopt the master duties that the previous daemon process left behind. Keep them until the election ends.
@@ -151,12 +190,17 @@ class Duties:
         # may also report a partly stopped service as stopped.
         self.service.found = found.service or (found.started and not self.service_lock.had)
         self.service.had = True if self.service.found else None if self.service_lock.had else False
+        self.database.established = self.service.established = self.service_lock.had and self.relocated_lock.had
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)
             out.note(NoteCode.ADOPTED, address=found.address, locks=locks, service=self.service.found)
 
     def all(self) -> tuple[Duty, ...]:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)
+
+    def controlled(self) -> tuple[Duty, ...]:
+        """Return the duties for which actions may start. During a pause, the operator controls the service and the database."""
+        return tuple(duty for duty in self.all() if not (self.paused and duty.established and duty is not self.address))
 
     def visible(self) -> tuple[Duty, ...]:
         """Return the duties that are visible to users. The database is omitted, because it stops with the service."""
@@ -168,7 +212,7 @@ class Duties:
 
     @property
     def service_fails(self) -> bool:
-        return self.service.failures > 0
+        return self.service.failures > 0 or bool(self.service.watch.failure)
 
     @property
     def nothing_serves(self) -> bool:
@@ -213,7 +257,7 @@ def wanted(duties: Duties, acting: bool, no_other_holder: bool, planned: bool, a
     locked = duties.service_lock.had is True or duties.service_lock.found
     return {
         DutyName.ADDRESS: addressed,
-        DutyName.DATABASE: duties.database.keeps or (start and not relocated),
+        DutyName.DATABASE: duties.database.keeps or (start and any((duties.database.established, not relocated))),
         DutyName.SERVICE_LOCK: duties.service_lock.keeps or (start and moved),
         DutyName.SERVICE: duties.service.keeps or (start and moved and locked),
         DutyName.RELOCATED_LOCK: relocated or (start and duties.service.had is True),

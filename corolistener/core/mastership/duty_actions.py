@@ -40,7 +40,7 @@ _LET_GO = {
 
 
 def taking(
-    name: DutyName,
+    duty: Duty,
     ticket: Ticket,
     until: Until,
     reason: Reason,
@@ -51,11 +51,11 @@ def taking(
     stale: bool,
 ) -> TicketedAction:
     """Return the action that takes one duty."""
-    match name:
+    match name := duty.name:
         case DutyName.ADDRESS:
             return HoldAddress(ticket, address, until, reason)
         case DutyName.DATABASE:
-            return TakeDatabase(ticket, until, former, replicas, stale)
+            return TakeDatabase(ticket, until, former, replicas, stale, repair=duty.established)
         case DutyName.SERVICE:
             return StartService(ticket, until, ports, reason)
         case DutyName.SERVICE_LOCK | DutyName.RELOCATED_LOCK:

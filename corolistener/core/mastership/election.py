@@ -28,13 +28,18 @@ class Ineligible(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A member in the election. `entry` is None if the agreed nodelist does not contain the member."""
+    """A member in the election. `entry` is None if the agreed nodelist does not contain the member.
+
+    `gave_up`: True if the member is unable only because a duty kept failing. `incumbent`: True for the current master.
+    """
 
     id: NodeId
     entry: NodeEntry | None
     file: ConfigId
     disallowed: bool = False
     unable: bool = False
+    gave_up: bool = False
+    incumbent: bool = False
 
 
 def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple[Ineligible, ...]:
@@ -74,7 +79,7 @@ def elect(
     """Return the master among `candidates`, or None if no candidate is eligible.
 
     `returning` lists the nodes whose daemons are restarting. There are two fallbacks:
-    - If no member is able to take the master's duties, the member with the best rank becomes master anyway.
+    - If no member is able to take the master's duties, an unable member becomes master anyway (`_least_unable`).
     - If no otherwise eligible member has the agreed corosync.conf, the members with the newest file are eligible. Without this
       rule, a manual edit could leave the cluster with no master to repair the file.
     """
@@ -82,10 +87,20 @@ def elect(
     replicated = has_replica(candidates, agreed, database, returning)
     against = {each: obstacles(each, agreed, replicated) for each in candidates}
     eligible = [each for each in candidates if not against[each]]
-    eligible = eligible or [each for each in candidates if against[each] == (Ineligible.UNABLE,)]
+    eligible = eligible or _least_unable([each for each in candidates if against[each] == (Ineligible.UNABLE,)])
     if not eligible:
         eligible = _with_newest_file(candidates, against, agreed)
     return next((entry.id for entry in rank(each.entry for each in eligible if each.entry is not None)), None)
+
+
+def _least_unable(unable: list[Candidate]) -> list[Candidate]:
+    """Return the fallback candidates for the case that all members are unable.
+
+    A member whose duty kept failing may succeed at the next attempt, but a member without a network or a hook cannot. Among
+    equals the master stays, because a move would gain nothing.
+    """
+    best = [each for each in unable if each.gave_up] or unable
+    return [each for each in best if each.incumbent] or best
 
 
 def _with_newest_file(

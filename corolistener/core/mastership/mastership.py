@@ -9,6 +9,7 @@ from corolistener.core.mastership import (
     duties,
     duty_actions,
     election,
+    health,
     service_limits,
     standby,
 )
@@ -19,7 +20,7 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model.config import CloudAddress, NodeEntry
-from corolistener.core.model.levels import UNABLE_SINCE
+from corolistener.core.model.levels import UNABLE_SINCE, WATCHING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
 from corolistener.core.protocol.events import Outcome
@@ -45,7 +46,8 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
         file = s.in_force.file if edited else peer.file
-        found.append(Candidate(node, s.entry(node), file, peer.disallowed, agreed and bool(peer.unable)))
+        fallback = (peer.health.gave_up, node == s.elected.master) if s.group.level >= WATCHING_SINCE else (False, False)
+        found.append(Candidate(node, s.entry(node), file, peer.disallowed, agreed and bool(peer.unable), *fallback))
     return tuple(found)
 
 
@@ -64,8 +66,8 @@ def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
 
 
 def messages_lost(s: MastershipScope, fact: MessagesLost, now: Instant) -> None:
-    """Make this node send `Released` again, because the first message may be lost."""
-    s.role.released = None
+    """Make this node send `Released` and `Able` again, because the first message may be lost."""
+    s.role.released = s.ability.told = None
 
 
 def choose(s: MastershipScope) -> Facts:
@@ -250,7 +252,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
-    for duty in s.duties.all():
+    for duty in s.duties.controlled():
         if s.watchdog.resting and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
             continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
@@ -290,7 +292,7 @@ def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
         ports, replicas = s.local_file.cluster.ports, standby.replicas(s)
-        action = duty_actions.taking(duty.name, ticket, until, reason, address, ports, former, replicas, standby.stale(s))
+        action = duty_actions.taking(duty, ticket, until, reason, address, ports, former, replicas, standby.stale(s))
     elif duty is s.duties.service and service_limits.overdue(s, now):
         action = KillService(ticket, reason)
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)
@@ -382,6 +384,7 @@ def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
     for duty in s.duties.all():
         if duty.end(ticket, outcome, now, s.config.timing):
             duty_actions.tell(duty, outcome, now, s.out)
+            health.finished(s, duty, outcome, now)
             return True
     return False
 

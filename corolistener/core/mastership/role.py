@@ -51,18 +51,51 @@ class Holders:
 
 
 @dataclass(slots=True)
-class Ability:
-    """Whether this node can be master.
+class Problem:
+    """A local problem that makes this node unable to be master if it lasts.
 
-    - `found`: the problems that the latest probe found.
-    - `unable`: the problems that currently make this node ineligible.
+    - `found`: the result of the latest observation; '' if there was no problem.
+    - `since`: when the problem was first found, or first no longer found.
+    - `why`: the problem that currently makes this node unable.
     """
 
     looked: bool = False
     found: str = ""
     since: Instant = Instant(0)
-    unable: str = ""
+    why: str = ""
+
+    def observed(self, found: str, now: Instant) -> None:
+        """Record an observation. A problem in the first observation takes effect without delay. Otherwise a daemon restart
+        would make a faulty node eligible as master for a while."""
+        if not self.looked or bool(found) is not bool(self.found):
+            self.since = now
+        if found and (self.why or not self.looked):
+            self.why = found
+        self.looked, self.found = True, found
+
+
+@dataclass(slots=True)
+class Ability:
+    """Whether this node can be master.
+
+    - `uplink`: the problem of the cloud IP's device. `uplinks`: all devices that do not reach the network, with the reasons.
+    - `gave_up`: why this node gave up its duty `duty`; cleared at `barred_until`.
+    - `handovers`: how often another node has taken over for that reason.
+    """
+
+    machine: Problem = field(default_factory=Problem)
+    uplink: Problem = field(default_factory=Problem)
+    uplinks: tuple[tuple[str, str], ...] = ()
+    gave_up: str = ""
+    duty: str = ""
+    barred_until: Instant = Instant(0)
+    handovers: int = 0
     told: tuple[Epoch, Able] | None = None
+
+    @property
+    def unable(self) -> str:
+        """Why this node cannot be master; '' if it can."""
+        return "; ".join(filter(None, (self.machine.why, self.uplink.why, self.gave_up)))
 
 
 @dataclass(slots=True)

@@ -21,7 +21,7 @@ def replicas(s: MastershipScope) -> tuple[str, ...]:
     if not s.config.serving.promotes:
         return ()
     entries = (s.entry(node) for node in s.group.present if node != s.me)
-    return tuple(entry.address for entry in entries if entry is not None and entry.replication is not False)
+    return tuple(s.address_of(entry.id) for entry in entries if entry is not None and entry.replication is not False)
 
 
 def stale(s: MastershipScope) -> bool:
@@ -39,7 +39,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if s.mode is not Mode.RUNNING or not s.quorate or not s.duties.nothing_held or s.duties.database.ticket is not None:
         return
     if s.standby.due(primary.id, now):
-        address = s.config.cloud.ip if s.config.cloud is not None else primary.address
+        address = s.config.cloud.ip if s.config.cloud is not None else s.address_of(primary.id)
         ticket = s.standby.begin(primary.id, s.out.ticket(Owner.STANDBY))
         s.out.do(FollowDatabase(ticket, address, me.name or str(s.me)))
 

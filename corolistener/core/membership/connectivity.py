@@ -13,7 +13,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import rank
 from corolistener.core.protocol.actions import StartCorosync, StopCorosync
-from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
+from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result, RingLinksChanged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
@@ -119,3 +119,14 @@ def deadline(s: MembershipScope) -> list[Instant]:
     mine = s.connectivity
     at = [Instant(mine.since + PATIENCE_MS)] if mine.since is not None else []
     return [*at, mine.retry_at, *([_returns_at(mine)] if mine.out else [])]
+
+
+def ring_links_changed(s: MembershipScope, event: RingLinksChanged) -> None:
+    """Record and log which redundant ring links are down."""
+    old, new = set(s.connectivity.ring_links.down), set(event.down)
+    for node, link in sorted(new - old):
+        s.out.note(NoteCode.RING_LINK_DOWN, node=node, link=link)
+    for node, link in sorted(old - new):
+        if node in s.group.ring_nodes:  # otherwise the node has lost its other links too
+            s.out.note(NoteCode.RING_LINK_UP, node=node, link=link)
+    s.connectivity.ring_links = event

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
+from corolistener.core.model.health import Health
 from corolistener.core.model.levels import FIRST, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
@@ -48,6 +49,7 @@ class Peer:
     arrival: Arrival = Arrival()
     fences: tuple[NodeId, ...] | None = None
     agents_by_name: tuple[NodeId, ...] = ()
+    health: Health = Health()
 
 
 NOWHERE = Epoch()
@@ -74,6 +76,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
         relied_on=hello.relied_on,
         hypervisor=hello.hypervisor,
         unable=hello.unable,
+        health=hello.health,
         fences=hello.fences,
         agents_by_name=hello.agents_by_name,
         inventory=hello.inventory,

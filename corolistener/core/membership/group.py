@@ -13,7 +13,7 @@ from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, Epoch, RingId
 from corolistener.core.protocol.events import Departure, GroupChanged, RingChanged
-from corolistener.core.protocol.messages import Committed, Hello, Stored
+from corolistener.core.protocol.messages import Able, Committed, Hello, Stored
 from corolistener.ids import Instant, NodeId
 
 
@@ -240,19 +240,15 @@ class Group:
             self.unawaited.add(sender)
             self.freed.add(sender)
 
-    def able(self, sender: NodeId, why: str, unfenced: tuple[tuple[NodeId, str], ...]) -> bool:
-        """Record a member's `Able` message. Return True if `why` has changed.
-
-        - `why`: why the member cannot take the duties of a master; '' if it can.
-        - `unfenced`: the errors of the member's fence agents, by lost node.
-        """
+    def able(self, sender: NodeId, message: Able) -> bool:
+        """Record a member's `Able` message. Return True if the reason why the member is unable has changed."""
         if sender in self.said:
-            self.said[sender] = replace(self.said[sender], unable=why)
+            self.said[sender] = replace(self.said[sender], unable=message.why, health=message.health)
         if sender not in self.peers:
             return False
-        before = self.peers[sender].unable
-        self.peers[sender] = replace(self.peers[sender], unable=why, unfenced=unfenced)
-        return before != why
+        before = self.peers[sender]
+        self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
+        return before.unable != message.why
 
     def inventoried(self, sender: NodeId, inventory: Inventory) -> None:
         """Record a node's new inventory of VM instances."""

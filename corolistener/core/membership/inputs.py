@@ -10,6 +10,7 @@ from collections.abc import Mapping, Set
 from typing import Protocol
 
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
+from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.core.model.vm import Vm
 from corolistener.ids import Instant, NodeId, VmName
@@ -103,4 +104,6 @@ class DutiesInput(Protocol):
     def nothing_held(self) -> bool: ...
     @property
     def service_fails(self) -> bool: ...
+    @property
+    def report(self) -> tuple[DutyHealth, ...]: ...
     def taken(self, addressed: bool) -> bool: ...

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from corolistener.core.protocol.events import RingLinksChanged
 from corolistener.ids import Instant, NodeId, Ticket
 
 Links = Mapping[NodeId, Collection[NodeId]]
@@ -30,6 +31,8 @@ class Connectivity:
     starting: Ticket | None = None
     retry_at: Instant = Instant(0)
     """The time of the next retry after a failed attempt to stop or start corosync."""
+    ring_links: RingLinksChanged = RingLinksChanged()
+    """The redundant ring links of this node that are down."""
 
 
 def hear(links: Links, one: NodeId, other: NodeId) -> bool:

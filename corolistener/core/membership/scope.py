@@ -82,6 +82,11 @@ class MembershipScope:
     def entry(self, node: NodeId) -> NodeEntry | None:
         return next((entry for entry in self.in_force.nodes if entry.id == node), None)
 
+    def address_of(self, node: NodeId) -> str:
+        """Return the node's address on the first ring link that works; '' if the node is not in the nodelist."""
+        entry = self.entry(node)
+        return "" if entry is None else dict(self.connectivity.ring_links.detours).get(node, entry.address)
+
     def view(self) -> View:
         """Return the view that every member of this ring agrees on."""
         present = set(self.group.present)

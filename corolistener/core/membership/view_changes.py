@@ -281,7 +281,7 @@ def beat(s: MembershipScope, now: Instant) -> None:
     timing = s.config.timing
     count = s.lease.send(now, timing.heartbeat_ms)
     if count is not None:
-        s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol)))
+        s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
     if s.lease.stirred and s.quorate and s.me in s.group.peers and not s.standing.lease_expired:
         had = s.lease.ends
         s.lease.confirm(now, s.me, s.quorum, s.lease.duration_ms)

@@ -87,6 +87,8 @@ class Serving:
     - `promotes`: True if the service has a PostgreSQL server on every node, and the master's server is the primary.
     - `relocates`: True if the service, not the planner, chooses new nodes for the VMs of lost nodes.
     - `told`: True if the service is told on which node each VM is.
+    - `hook`, `database_hook`: the path of a custom hook, or '' for the shipped hook. `hook` is None if there is no service.
+    - `max_restarts`: how many failures of a duty the master repairs before it hands over.
     """
 
     stop_ms: int = 60_000
@@ -94,6 +96,9 @@ class Serving:
     promotes: bool = False
     relocates: bool = False
     told: bool = False
+    hook: str | None = ""
+    database_hook: str = ""
+    max_restarts: int = 2
 
     @property
     def announced_ms(self) -> int:

@@ -20,3 +20,5 @@ FORGET_SINCE = ADD_NODES_SINCE = 2
 """The first level that knows `ForgetRequest` and `AddNodes`."""
 PAUSED_SINCE = 3
 """The first level at which the target of a live migration resumes the VM (core/vms/arrivals)."""
+WATCHING_SINCE = 3
+"""The first level that knows `ServiceRequest`, and whose election keeps an unable master if all members are unable."""

@@ -4,10 +4,11 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.ledger import member_reports
+from corolistener.core.mastership import ability, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model import needs
-from corolistener.core.model.levels import FORGET_SINCE
+from corolistener.core.model.levels import FORGET_SINCE, WATCHING_SINCE
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators.scope import OperatorsScope
@@ -26,6 +27,7 @@ from corolistener.core.protocol.requests import (
     MaintenanceRequest,
     MoveRequest,
     PolicyRequest,
+    ServiceRequest,
     StartRequest,
     StopRequest,
 )
@@ -50,6 +52,9 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
         return
     if isinstance(event.body, ForgetRequest) and s.group.level < FORGET_SINCE:
         s.out.do(unknown_to_some(event.request, "forget a VM"))
+        return
+    if isinstance(event.body, ServiceRequest) and s.group.level < WATCHING_SINCE:
+        s.out.do(unknown_to_some(event.request, "watch the service"))
         return
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
@@ -81,6 +86,8 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
             if row.node == s.me:
                 _here(s, sender, message, row, now)
             return
+    if request == ServiceRequest():
+        ability.clear(s)
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
@@ -116,7 +123,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Pla
             ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
-        case MoveRequest() | ForgetRequest() | MaintenanceRequest() | FenceRequest():
+        case MoveRequest() | ForgetRequest() | MaintenanceRequest() | FenceRequest() | ServiceRequest():
             raise AssertionError(f"only the master handles {message.body}")
         case _:
             assert_never(message.body)
@@ -158,6 +165,9 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
     request = message.body
     if isinstance(request, MaintenanceRequest):
         return _maintained(s, request, message.by), request.node
+    if isinstance(request, ServiceRequest):
+        changes = request.paused not in (None, bool(health.paused_by(s)))
+        return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me
     if s.replica.ledger.panic is not None:
         raise Refusal("panic", "the cluster is in panic mode: run `corolistener recover` first")
     if isinstance(request, FenceRequest):

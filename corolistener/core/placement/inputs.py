@@ -24,7 +24,7 @@ NONE: frozenset[str] = frozenset()
 def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False) -> list[Capacity]:
     """Return the members that may get VMs now, except those in `without`. Members in maintenance are included only if
     `maintained` is True."""
-    found = []
+    found, cut_off = [], _cut_off(s)
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
@@ -34,10 +34,21 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
             and (maintained or node not in s.replica.ledger.maintenance)
             and node not in without
         ):
-            taken, used = _taken(s, peer.inventory), peer.inventory.unmanaged_kib
+            taken, used = _taken(s, peer.inventory) | cut_off[node], peer.inventory.unmanaged_kib
             lacks = peer.capacity.lacks | taken
             found.append(replace(peer.capacity, lacks=lacks, unmanaged_kib=used) if taken or used else peer.capacity)
     return found
+
+
+def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
+    """Return, for each member, the bridges and devices that have lost their uplink, as unmet requirements.
+
+    A bridge that has lost its uplink on all hypervisors is omitted, because no node is better than another.
+    """
+    lost = {node: frozenset(s.group.peers[node].health.cut_off) for node in s.group.present}
+    hosts = [lost[node] for node in lost if s.group.peers[node].capacity is not None]
+    everywhere = frozenset.intersection(*hosts) if hosts else NONE
+    return {node: each - everywhere for node, each in lost.items()}
 
 
 def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:

@@ -99,6 +99,7 @@ class TakeDatabase:
 
     `former`: the node that last ran the service; None if that was this node, or if it is unknown. `replicas`: the addresses of
     the other members that have a database replica, possibly with newer data. `stale`: this node has `replication: off`.
+    `repair`: this master has had the database already, so the `moved` hook does not run.
     """
 
     ticket: Ticket
@@ -106,6 +107,7 @@ class TakeDatabase:
     former: NodeId | None
     replicas: tuple[str, ...] = ()
     stale: bool = False
+    repair: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -173,6 +173,38 @@ class Probed:
 
 
 @dataclass(frozen=True, slots=True)
+class DutyChecked:
+    """The result of checking a duty that `Questions.to_check` lists with the number `run`. Sent when the result changes.
+
+    `works` is None if the check has failed or timed out. `why` is the reason unless the duty works.
+    """
+
+    duty: str
+    run: int
+    works: bool | None
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UplinksChanged:
+    """The network devices that do not reach the network, each with the reason. Sent at startup and after each change."""
+
+    lost: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RingLinksChanged:
+    """The ring links that are down although another link to the same node works.
+
+    - `down`: (node, link number) of each such link, sorted.
+    - `detours`: for each node in `down`, its address on the first link that works.
+    """
+
+    down: tuple[tuple[NodeId, int], ...] = ()
+    detours: tuple[tuple[NodeId, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class AddressGone:
     """The cloud IP was removed from its device, or the device was removed."""
 
@@ -199,9 +231,10 @@ class AddressConflict:
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """The settings were reloaded, or corosync's timeouts became known."""
+    """The settings were reloaded, or corosync's timeouts became known. `reloaded` is True in the first case."""
 
     config: Config
+    reloaded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -396,6 +429,9 @@ Event = (
     | Finished
     | HoldingsFound
     | Probed
+    | DutyChecked
+    | UplinksChanged
+    | RingLinksChanged
     | CorosyncConfigVersion
     | AddressGone
     | AddressAppeared

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.edits import Change
+from corolistener.core.model.health import DutyHealth, Health
 from corolistener.core.model.later import Later
 from corolistener.core.model.levels import FIRST
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
@@ -109,6 +110,7 @@ class Hello:
     """The nodes that the sender can fence; None in older versions."""
     agents_by_name: tuple[NodeId, ...] = ()
     """The nodes whose fence agents on the sender depend on the node's name."""
+    health: Health = Health()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,12 +120,14 @@ class Heartbeat:
     - `count`: the sequence number of this heartbeat.
     - `stored`: the ledger version on the sender's disk.
     - `protocol`: the highest protocol level that the sender supports.
+    - `duties`: the state of the watched duties, if the sender is the acting master.
     """
 
     ring: RingId
     count: int
     stored: Version = Version()
     protocol: int = FIRST
+    duties: tuple[DutyHealth, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +156,7 @@ class Able:
 
     why: str = ""
     unfenced: tuple[tuple[NodeId, str], ...] = ()
+    health: Health = Health()
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,4 +83,20 @@ class FenceRequest:
     node: NodeId
 
 
-OperatorRequest = StartRequest | StopRequest | MoveRequest | PolicyRequest | MaintenanceRequest | FenceRequest | ForgetRequest
+@dataclass(frozen=True, slots=True)
+class ServiceRequest:
+    """Pause or resume the watching of service and database. If `paused` is None, all members forget their duties' failures."""
+
+    paused: bool | None = None
+
+
+OperatorRequest = (
+    ServiceRequest
+    | StartRequest
+    | StopRequest
+    | MoveRequest
+    | PolicyRequest
+    | MaintenanceRequest
+    | FenceRequest
+    | ForgetRequest
+)

@@ -270,9 +270,8 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
             s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if instance.stopping else Reason.LEAVING, instance.vm.uuid))
         case Operation.MIGRATE:
             assert row is not None
-            entry = s.entry(row.to)
             instance.tried, instance.stuck = (generation, row.to), ""
-            address = entry.address if entry is not None else ""
+            address = s.address_of(row.to)
             s.out.do(MigrateVm(ticket, name, row.to, address, until, Reason.ORDERED, instance.vm.uuid, arrivals.paused(s, row)))
 
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from corolistener.core.mastership.address import REMEMBERED_MS
-from corolistener.core.model.config import Cluster, Config, Serving, Timing
+from corolistener.core.model.config import Cluster, Config, Timing
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.lanes import LaneKind
@@ -33,6 +33,7 @@ from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.ledger.store import Memory
 from corolistener.effects.peer.links import Links
 from corolistener.effects.peer.pull import Pull
+from corolistener.effects.service.checks import Checks
 from corolistener.effects.service.held import Claim, Held, left
 from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.effects.service.probes import Needs, Probes, directories
@@ -117,6 +118,7 @@ class Node:
             self._deadlines_ms(),
         )
         self.core: Questions = self.pump.core
+        self.checks = Checks(self.service, self.core.to_check, self.observe)
         log.nodes = lambda: self.core.files().own.nodes
 
     async def open(self) -> None:
@@ -142,7 +144,15 @@ class Node:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *told, found, probed])
+        self._watch()
         self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
+
+    def _watch(self) -> None:
+        """Apply the settings for watching the duties."""
+        cloud = self.settings.address
+        self.checks.every_s = self.settings.service.check_interval_s
+        self.addresses.uplinks.configure(*((cloud.device, self.settings.cloud.probe or "") if cloud is not None else ("", "")))
+        self.addresses.uplinks.look()
 
     def asking(self) -> Pull:
         """Return the parameters with which this node asks the other nodes for their corosync.conf."""
@@ -219,6 +229,7 @@ class Node:
             self._timer.cancel()
         for task in filter(None, (self._links, self._status)):
             task.cancel()
+        self.checks.close()
         self._write_notes()
         await self.addresses.close()
         await self.service.close()
@@ -271,6 +282,7 @@ class Node:
             self._told_broken = True
             self._report(self.pump.broken)
         self._follow_nodelist()
+        self.checks.follow()
         while self.pump.errors:
             place, trace = self.pump.errors.pop(0)
             self.log.say("bug", action=place, trace=trace)
@@ -362,13 +374,7 @@ class Node:
             database=settings.replicated,
             vms=self.vms.config(),
             relied_on=relied_on(settings, self._vms),
-            serving=Serving(
-                int(settings.service.timeout_s * 1000),
-                settings.service.killable,
-                settings.database.directory is not None,
-                settings.service.relocate is not None,
-                settings.service.placed is not None and self._vms.uri is not None,
-            ),
+            serving=settings.serving(self._vms),
             pid=os.getpid(),
         )
 
@@ -399,10 +405,10 @@ class Node:
         """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
         self._configure(self.core.files().own)
 
-    def _configure(self, cluster: Cluster) -> None:
+    def _configure(self, cluster: Cluster, reloaded: bool = False) -> None:
         self.config = self._config(self.config.me, cluster)
         self.log.say("settings", lease_ms=self.config.timing.lease_ms, cloud=_shown(self.config))
-        self.take([events.Configured(self.config)])
+        self.take([events.Configured(self.config, reloaded)])
 
     def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
         """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
@@ -412,7 +418,8 @@ class Node:
         self._claim()
         self.vms.configure(settings, cluster)
         self.pump.deadlines_ms = self._deadlines_ms()
-        self._configure(cluster)
+        self._configure(cluster, reloaded=True)
+        self._watch()
         # The core must be configured first, because this call may immediately report that the new cloud IP is present.
         self.addresses.configure(settings.address)
 

@@ -15,7 +15,7 @@ KEYS = {
         *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
         *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed"),
     ),
-    "service": ("unit", "timeout_s"),
+    "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user"),
     "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
 }

@@ -17,6 +17,7 @@ from corolistener.core.protocol.requests import (
     OperatorRequest,
     Policy,
     PolicyRequest,
+    ServiceRequest,
     StartRequest,
     StopRequest,
 )
@@ -156,6 +157,16 @@ class Operators:
     async def _forget(self, request: Request) -> Accepted:
         """Remove the record of `vm`, and free its name. Refused for a running VM that would be adopted again."""
         return await self._order(request, ForgetRequest(requests.name_in(request.args)))
+
+    @verb("service-pause")
+    async def _pause(self, request: Request) -> Accepted:
+        """Pause the repairs of the service and its database if `on` is true, else resume them."""
+        return await self._order(request, ServiceRequest(yes_in(request.args, "on")))
+
+    @verb("service-clear")
+    async def _clear(self, request: Request) -> Accepted:
+        """Make all members forget the failures of their duties, so that they can be master again."""
+        return await self._order(request, ServiceRequest())
 
     @verb("maintenance")
     async def _maintenance(self, request: Request) -> Accepted:

@@ -21,6 +21,7 @@ from corolistener.core.protocol.events import (
 from corolistener.effects.addresses.announce import Announcer
 from corolistener.effects.addresses.links import Link, Links
 from corolistener.effects.addresses.order import Address
+from corolistener.effects.addresses.uplinks import Uplinks
 from corolistener.effects.addresses.watch import Watch
 from corolistener.effects.addresses.wire import Speaker
 from corolistener.errors import EffectError
@@ -39,6 +40,7 @@ class Addresses:
     """Holds the cloud IP, announces it, and reports changes to its state.
 
     - `cloud`: the configured address. A HoldAddress action with a different address replaces this setting.
+    - `uplinks`: reports the devices that do not reach the network, once it is configured.
     - `observe`: the callback for events. DeviceCame and AddressAppeared can be reported at any time. AddressConflict and
       AddressGone are reported only while the address is held. AddressGone is reported once, and the address then no longer
       counts as held.
@@ -50,6 +52,7 @@ class Addresses:
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
         self._cloud, self._observe = cloud, observe
         self._links = Links(self._changed)
+        self.uplinks = Uplinks(self._links, observe)
         self._speaker = Speaker()
         self._announcer = Announcer(self._speaker, self._device)
         self._watch = Watch(self._speaker, self._device, self._links.ours, self._conflicted, ask_ms)
@@ -184,6 +187,7 @@ class Addresses:
             link = self._links.at(each.index)
             if link and not (self._held and self._held == self._cloud and link == now):
                 self._observe(AddressAppeared(link.name, each.prefix))
+        self.uplinks.look()
 
     def _look_after(self, held: CloudAddress, link: Link | None) -> None:
         """Make sure that the cloud IP is listed after the node's own addresses. Report AddressGone if the IP is missing."""

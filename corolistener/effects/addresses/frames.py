@@ -62,13 +62,13 @@ def _arp(mac: bytes, sender: bytes, target: bytes) -> bytes:
 def _icmp(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes) -> bytes:
     message = bytes((kind, 0, 0, 0)) + body
     pseudo = source + destination + struct.pack("!II", len(message), ICMPV6)
-    message = message[:2] + struct.pack("!H", _checksum(pseudo + message)) + message[4:]
+    message = message[:2] + struct.pack("!H", checksum(pseudo + message)) + message[4:]
     hop_limit = 255  # receivers ignore a packet with a lower hop limit, because a router may have forwarded it
     packet = struct.pack("!IHBB", 6 << 28, len(message), ICMPV6, hop_limit) + source + destination + message
     return b"\x33\x33" + destination[12:] + mac + struct.pack("!H", ETHERTYPE_IPV6) + packet
 
 
-def _checksum(even: bytes) -> int:
+def checksum(even: bytes) -> int:
     """The Internet checksum (RFC 1071) of an even number of bytes."""
     total: int = sum(struct.unpack(f"!{len(even) // 2}H", even))
     total = (total & 0xFFFF) + (total >> 16)

@@ -9,7 +9,7 @@ address, which may be reported later.
 import asyncio
 import errno
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -23,7 +23,7 @@ from corolistener.effects.addresses.requests import Requests, Verb
 
 GROUPS = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
 QUEUE_BYTES = 4 << 20
-UP_AND_RUNNING = 0x1 | 0x40
+UP, UP_AND_RUNNING = 0x1, 0x1 | 0x40
 ETHERNET = 1
 BONDING_FAILOVER = 3  # linux/if_link.h: IFLA_EVENT_BONDING_FAILOVER
 RETRY_S = 0.5
@@ -31,12 +31,21 @@ RETRY_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A network device. `mac` is empty if the device is not Ethernet."""
+    """A network device. `mac` is empty if the device is not Ethernet.
+
+    - `kind`: the driver of a virtual device, such as "bridge"; '' for hardware.
+    - `master`: the index of the bridge or bond that has this device as a port, or 0.
+    - `parent`: the index of the device below a VLAN, or of the peer of a veth; 0 if it is not in this namespace.
+    """
 
     index: int
     name: str
     mac: bytes
     running: bool
+    up: bool = True
+    kind: str = ""
+    master: int = 0
+    parent: int = 0
 
 
 class Links:
@@ -77,6 +86,10 @@ class Links:
             return self._links.get(socket.if_nametoindex(name))
         except OSError:
             return None
+
+    def all(self) -> Iterable[Link]:
+        """Return all devices."""
+        return self._links.values()
 
     def at(self, index: int) -> Link | None:
         """Return the device with this index, or None if it no longer exists."""
@@ -225,7 +238,9 @@ def _link(message: Any) -> Link:
     text = message.get("address") if message["ifi_type"] == ETHERNET else None
     mac = bytes.fromhex(text.replace(":", "")) if text else b""
     running = message["flags"] & UP_AND_RUNNING == UP_AND_RUNNING
-    return Link(message["index"], message.get("ifname") or "", mac, running)
+    kind, master = message.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or "", message.get_attr("IFLA_MASTER") or 0
+    parent = (message.get_attr("IFLA_LINK") or 0) if message.get_attr("IFLA_LINK_NETNSID") is None else 0
+    return Link(message["index"], message.get("ifname") or "", mac, running, bool(message["flags"] & UP), kind, master, parent)
 
 
 def _plain(link: Link, ip: Ip, prefix: int) -> Address:

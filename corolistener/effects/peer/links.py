@@ -7,12 +7,13 @@ reach each other, but both reach a third node. corosync cannot form a stable rin
 
 import asyncio
 import contextlib
+import re
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
 
-from corolistener.core.protocol.events import Linked, LinksSurveyed
+from corolistener.core.protocol.events import Linked, LinksSurveyed, RingLinksChanged
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.effects.peer.pull import Answered
@@ -26,6 +27,10 @@ LOOK_S = 1.0
 FRESH_S, STALE_S = 0.5, 30.0
 """FRESH_S: the seconds that another node's request waits for corosync. STALE_S: the maximum age of the links sent instead."""
 PREFIX = "stats.knet.node"
+RING_ADDRESS = re.compile(r"(nodelist\.node\.\d+)\.ring(\d)_addr")
+
+Addresses = Mapping[tuple[NodeId, int], str]
+"""The ring addresses by node and link number."""
 
 
 def linked_nodes() -> tuple[NodeId, ...]:
@@ -159,3 +164,51 @@ class Survey:
         if found != self._told:
             self._told = found
             self._observe(found)
+
+
+def ring_addresses() -> Addresses:
+    """Return the ring addresses with which corosync runs. Raises CsError."""
+    with Cmap() as keys:
+        listed = dict(keys.iterate("nodelist.node."))
+    found = filter(None, map(RING_ADDRESS.fullmatch, listed))
+    return {(NodeId(int(listed.get(f"{key[1]}.nodeid", 0))), int(key[2])): str(listed[key[0]]) for key in found}
+
+
+def degraded(addresses: Addresses, me: NodeId) -> RingLinksChanged:
+    """Return the links that are down although another link to the same node is connected. Raises CsError."""
+    with Cmap(Map.STATS) as counters:
+        up = {key: _connected(counters, f"{PREFIX}{key[0]}.link{key[1]}.connected") for key in addresses if key[0] != me}
+    working = {node: addresses[node, link] for node, link in sorted(up, reverse=True) if up[node, link]}
+    down = tuple(sorted(key for key in up if not up[key] and key[0] in working))
+    return RingLinksChanged(down, tuple((node, working[node]) for node in sorted({node for node, _ in down})))
+
+
+class RingLinks:
+    """Polls the ring links every LOOK_S seconds if the nodes have several, and reports the links that are down.
+
+    `version` returns a value that changes whenever corosync may have another nodelist.
+    """
+
+    def __init__(self, me: NodeId, version: Callable[[], object], observe: Callable[[RingLinksChanged], None]) -> None:
+        self._me, self._version, self._observe = me, version, observe
+        self._addresses: Addresses = {}
+        self._read: tuple[object, float] = (None, 0.0)
+
+    async def watch(self) -> None:
+        """Poll until cancelled. A change must be seen twice, because the links of a node never come or go all at once."""
+        told = before = RingLinksChanged()
+        while True:
+            await asyncio.sleep(LOOK_S)
+            with contextlib.suppress(CsError):  # corosync is down or busy
+                found = await self._look()
+                if found == before != told:
+                    self._observe(told := found)
+                before = found
+
+    async def _look(self) -> RingLinksChanged:
+        version, now = self._version(), time.monotonic()
+        if version != self._read[0] or now >= self._read[1] + STALE_S:
+            self._addresses, self._read = await detached(ring_addresses), (version, now)
+        if len({link for _, link in self._addresses}) < 2:
+            return RingLinksChanged()
+        return await detached(lambda: degraded(self._addresses, self._me))

@@ -42,8 +42,7 @@ OUTPUT_MOST = 1000
 """Maximum number of characters of a hook's stderr that are logged. Only the end of longer output is kept."""
 DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
-"""How long a failed database promotion is reported as a problem of this node. The problem must expire so that a promotion is
-tried again. Only a new attempt can show that the cause is fixed."""
+"""How long a failed `follow` is reported as a problem of this node, if no other call follows."""
 NO_REPLICA = (
     "this node has `replication: off`, so the service waits for a node with a replica;"
     " to use old data that is here, run `corolistener node edit NODE --replication on`"
@@ -110,7 +109,7 @@ class Service:
         self._failed.clear()
 
     def problems(self) -> tuple[str, ...]:
-        """Return the recent failures of the database hook's `follow` and `promote` commands.
+        """Return the recent failures of the database hook's `follow` command.
 
         After such a failure, this node's database should not become the primary.
         """
@@ -165,7 +164,7 @@ class Service:
                 return Outcome(Result.FAILED, NO_REPLICA)
             case TakeDatabase():
                 promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas))
-                if promoted.result is not Result.DONE or (self._database and self._programs.moved is None):
+                if promoted.result is not Result.DONE or action.repair or (self._database and self._programs.moved is None):
                     return promoted
                 if self._programs.moved is None:
                     return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
@@ -190,7 +189,7 @@ class Service:
             return Outcome(Result.DONE)
         hook = self._database["database_hook"]
         outcome = await self._outcome(action, hook, verb, self._database | facts, {})
-        if outcome.result is Result.FAILED and verb != "demote":
+        if outcome.result is Result.FAILED and verb == "follow":
             self._failed[verb] = time.monotonic(), "database" + outcome.why.removeprefix(hook)
         elif outcome.result is Result.DONE and verb == "promote":
             self._failed.clear()
@@ -241,6 +240,32 @@ class Service:
         if await self._runs(self._programs.hook, {}, STATUS_S):
             return True
         return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
+
+    @property
+    def unit(self) -> str:
+        """The systemd unit of the service, or ''."""
+        return self._programs.unit or ""
+
+    @property
+    def data(self) -> str:
+        """The data directory of the database, or ''."""
+        return self._database.get("database_directory", "")
+
+    async def check(self, database: bool) -> tuple[int, str]:
+        """Run the service's `status` or the database's `health`, without a log entry. Returns the exit status and its meaning.
+
+        Raises EffectError if the hook does not answer, and OSError if it cannot run.
+        """
+        hook, verb = (self._database.get("database_hook", ""), "health") if database else (self._programs.hook, "status")
+        environment, stdin = self.inputs(verb, self._database if database else {})
+        try:
+            async with asyncio.timeout(STATUS_S):
+                ended = await self._running.run((hook, verb), environment, stdin.encode())
+        except TimeoutError:
+            raise EffectError(verb, f"{hook} {verb}: no answer for {STATUS_S:.0f} s") from None
+        down = not database and ended.code == NOT_RUNNING
+        why = (ended.last_line() or "it does not run") if down else _ended(hook, verb, ended.code, ended.last_line())
+        return ended.code, why
 
     async def _runs(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
         """Run the hook's `status`. Returns True for exit code 0 and False for 3, as in LSB. Otherwise raises EffectError."""

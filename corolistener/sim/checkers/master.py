@@ -40,7 +40,7 @@ class MasterChecker(Rule):
             if node in self.records.back and self.world.heap.now - self.records.back[node] < COMING_BACK_MS:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
-                if duty.had is fact:
+                if duty.had is fact or duty.name.value in machine.ailments.died:  # sim/checkers/duties limits the latter
                     continue
                 if duty.ticket is None and not duty.found and duty.had is not None:
                     return f"node {node}: {duty.name.value} is {fact}, but the core has recorded {duty.had}"

@@ -58,6 +58,8 @@ class ProgressChecker(Rule):
         health = self.health
         if any(each.machine.service for each in health.members.values()):
             return
+        if any(each.machine.ailments.hinder or each.machine.ailments.died for each in health.members.values()):
+            return  # sim/checkers/duties has the deadlines of repairs
         times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
         if None not in times:
             free_at = max([health.ready_at(), *filter(None, times)])

@@ -104,6 +104,8 @@ class RestartChecker(Rule):
             return False  # the ring delivers no messages
         if any(world.daemons.get(other) is not was or _disturbed(was) for other, was in each.others.items()):
             return False
+        if any(world.machines[other].ailments.unplugged or world.machines[other].ailments.hinder for other in each.ring.nodes):
+            return False  # the master may hand over
         # A problem on a node may cause a change of master, because a new daemon checks at once whether it can run the service.
         return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
 

@@ -29,13 +29,40 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.events import HoldingsFound, Outcome, Result
+from corolistener.core.protocol.events import HoldingsFound, Outcome, Result, UplinksChanged
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
 from corolistener.sim.heap import Heap
 from corolistener.sim.machine import conffile
 from corolistener.sim.machine.conffile import Disk
 from corolistener.sim.machine.ledger_disk import Memory
+
+
+@dataclass(slots=True)
+class Ailments:
+    """The faults of a machine's duties (sim/faults/duties).
+
+    - `died`: when the service or the database died or began to hang, until it is started or stopped.
+    - `dying`: the duties that a fault kills again and again.
+    - `start_ms`: how long after a start the hook still reports that the service does not run. `started`: when it started.
+    """
+
+    died: dict[str, int] = field(default_factory=dict)
+    dying: set[str] = field(default_factory=set)
+    unplugged: frozenset[str] = frozenset()
+    start_fails: bool = False
+    status_hangs: bool = False
+    status_mute: bool = False
+    start_ms: int = 0
+    started: int = 0
+
+    @property
+    def hinder(self) -> bool:
+        """True if the service or the database cannot stay up on this machine."""
+        return bool(self.dying) or self.start_fails
+
+    def uplinks(self) -> UplinksChanged:
+        return UplinksChanged(tuple((device, "no carrier") for device in sorted(self.unplugged)))
 
 
 @dataclass(slots=True)
@@ -91,12 +118,14 @@ class Machine:
     able_since: int = 0
     hung: set[str] = field(default_factory=set)
     jobs_until: int = 0
+    ailments: Ailments = field(default_factory=Ailments)
 
     def power_off(self) -> None:
         """Cut the power. The contents of memory and of /tmp are lost."""
         self.powered = self.booting = self.address = self.service = self.primary = False
         self.locks.clear()
         self.hung.clear()
+        self.ailments.died.clear()
         self.frozen = False
 
     def problems(self, addressed: bool) -> tuple[str, ...]:
@@ -104,6 +133,22 @@ class Machine:
         device, hook = self.device or not addressed, self.hook
         found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
         return tuple(why for why, wrong in found if wrong)
+
+    def dies(self, what: str, now: int) -> None:
+        """Kill the "service" or the "database", if it runs. A "hung" database stays a primary."""
+        if self.service if what == "service" else self.primary:
+            self.ailments.died.setdefault("service" if what == "service" else "database", now)
+        self.service, self.primary = self.service and what != "service", self.primary and what != "database"
+
+    def checked(self, duty: str, now: int) -> tuple[bool | None, str]:
+        """Return the result of a check of the service or the database."""
+        ailments = self.ailments
+        if duty == "database":
+            return (True, "") if self.primary and duty not in ailments.died else (False, "it does not answer")
+        if ailments.status_hangs:
+            return None, "status: no answer"
+        runs = self.service and not ailments.status_mute and now >= ailments.started + ailments.start_ms
+        return (True, "") if runs else (False, "it does not run")
 
     def found(self) -> HoldingsFound:
         """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
@@ -167,14 +212,19 @@ def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartServic
     match action:
         case TakeDatabase():
             machine.primary = machine.postgresql
+            machine.ailments.died.pop("database", None)
         case FollowDatabase():
             machine.primary = False
         case StartService():
             if not machine.hook:
                 return Outcome(Result.FAILED, "the hook does not exist")
+            if machine.ailments.start_fails:
+                return Outcome(Result.FAILED, "exit 1")
             machine.service = True
+            machine.ailments.died.pop("service", None)
         case StopService() | KillService():
             machine.service = machine.primary = False
+            machine.ailments.died.clear()
     return Outcome(Result.DONE)
 
 

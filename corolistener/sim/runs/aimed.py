@@ -5,11 +5,12 @@ one mechanism into its critical phase, and adds only faults that concern this me
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from corolistener.core.model.config import Serving
 from corolistener.ids import NodeId
+from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
@@ -132,6 +133,28 @@ def _service(aim: Aim) -> Iterator[Entry]:
         yield aim.fault(BEGIN_MS, "kills-fail")
     moments = (None, None, None, "service-starting", "service-stopping", "no-service-yet", "lease-ending")
     yield from aim.pair(BEGIN_MS + dice.choice((0, aim.delay())), moments, (*DAEMON_FAULTS, "poisoned"))
+    if dice.random() < 0.4:  # drawn last, so that the other faults of a seed stay the same
+        yield from _ailing(aim, dice.randint(1, 2))
+
+
+def _duties(aim: Aim) -> Iterator[Entry]:
+    """Duties fail on living nodes. The master's daemon may be restarted meanwhile."""
+    yield from _ailing(aim, aim.dice.choice((1, 2, 3, 5)))
+    if aim.dice.random() < 0.3:
+        yield aim.fault(BEGIN_MS + aim.delay(), aim.dice.choice(("daemon-killed", "daemon-restarted", "daemon-paused")))
+
+
+def _ailing(aim: Aim, count: int) -> Iterator[Entry]:
+    """Yield faults of duties. Each hits the victim, another node, or all nodes, so that no node can do better."""
+    dice = aim.dice
+    for name in dice.choices(list(DUTY_FAULTS), [fault.weight for fault in DUTY_FAULTS.values()], k=count):
+        if name == "custom-hook":  # the nodes of a cluster have the same hook, from the start
+            first = aim.fault(0, name)
+            yield from (replace(first, target=f"n{node}") for node in aim.nodes)
+            continue
+        entry = aim.fault(BEGIN_MS + aim.delay(), name)
+        for node in dice.choice(([aim.victim], [aim.victim], [aim.other()], aim.nodes)):
+            yield replace(entry, target=f"n{node}")
 
 
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
@@ -139,6 +162,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "adoption": _adoption,
     "restart": _restart,
     "service": _service,
+    "duties": _duties,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -147,9 +171,9 @@ def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
     nodes = [NodeId(number) for number in range(1, dice.choice((3, 3, 3, 3, 3, 4, 5)) + 1)]
-    victim = dice.choice([nodes[0]] * 4 * (name == "service") + nodes)
+    victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     words = (*dice.choice(FENCING), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
-    database = name == "service" and dice.random() < 0.4
+    database = name in ("service", "duties") and dice.random() < 0.4
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database))
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim))]
     ends = BEGIN_MS + dice.choice(FAULTS_MS)

@@ -14,7 +14,7 @@ from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
 from corolistener.sim.corosync.votequorum import QuorumOptions
-from corolistener.sim.faults import daemon, nodelist, service
+from corolistener.sim.faults import daemon, duties, nodelist, service
 from corolistener.sim.faults.conditions import CONDITIONS
 from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -321,6 +321,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()
         service.restore(world, node)
+        duties.restore(world, node)
         if world.vm_world is not None:
             world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
         if not machine.device:

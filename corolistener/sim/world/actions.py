@@ -38,6 +38,7 @@ def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         text, file = machine.disk.text, machine.disk.load()[0].id if lane_kind(action) == "config" else None
         if isinstance(action, corosync_lane.Asked):
             return corosync_lane.carry_out(world, machine.id, action)
+        machine.ailments.started = machine.ailments.started if machine.service else world.heap.now
         outcome = manager.carry_out(world, machine.id, action) or do(machine, action, lambda: world.reload(machine.id))
         if file is not None and machine.disk.text != text:
             world.checker.after(machine, action, file)

@@ -118,6 +118,7 @@ class Daemon:
         self.pump = Watched(self, world.ports(self))
         self.pump.journal.most = JOURNAL_MOST
         self.pump.speech.decode = decoded
+        self.stepped: Callable[[], None] = lambda: None
         self.crash_after: int | None = None
         self.crashed = False
         self.asked: list[int] = []  # the times at which the daemon was asked to leave
@@ -151,6 +152,8 @@ class Daemon:
             self.world.daemon_ends(self.machine.id, Departure.PROCDOWN)
         if self.alive:
             self._arm()
+            if self.pump.core.turns != turns:
+                self.stepped()
         self.world.changed(pulse=self.alive and self.pump.core.turns == turns)
 
     def now(self) -> Instant:

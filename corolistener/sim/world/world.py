@@ -10,6 +10,7 @@ from corolistener.engine.ports import Effect
 from corolistener.ids import NodeId
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.world import actions, corosync_lane, serving
+from corolistener.sim.world.checks import Checks
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
 from corolistener.sim.world.vms import VmWorld
@@ -55,6 +56,8 @@ class World(Nodes):
 
     def _daemon_started(self, daemon: Daemon) -> None:
         serving.probe_later(self, daemon.machine.id)
+        daemon.stepped = Checks(daemon).follow
+        daemon.take(daemon.machine.ailments.uplinks())
         if daemon.machine.out:  # systemd starts corosync with the daemon
             corosync_lane.start(self, daemon.machine.id)
         if self.vm_world is not None:

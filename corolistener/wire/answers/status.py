@@ -150,6 +150,42 @@ class Panic(TypedDict):
     at: Annotated[str, "When the panic began, in UTC (ISO 8601)."]
 
 
+class Duty(TypedDict):
+    """A watched duty of the master."""
+
+    duty: Annotated[str, "address, database or service."]
+    state: Annotated[str, "The state on the master.", "cli.common.health_text.CONDITION"]
+    why: Annotated[str | None, "The reason for that state. Null if there is none."]
+    failures: Annotated[int, "How often the duty has failed on this master. It is reset after ten minutes without a failure."]
+
+
+class LostUplink(TypedDict):
+    """A bridge or device that VMs need, and that does not reach the network."""
+
+    node: Annotated[int, "The node that has the device."]
+    device: Annotated[str, "Name of the device."]
+    why: Annotated[str, "What is wrong with the device, or with the devices below it."]
+    count: Annotated[int, "How many VMs on that node are cut off."]
+    vms: Annotated[list[str], "The first 20 of these VMs."]
+
+
+class RingLink(TypedDict):
+    """A ring link that is down."""
+
+    node: Annotated[int, "The end with the lower node id."]
+    other: Annotated[int, "The other end."]
+    link: Annotated[int, "Number of the link: N of ringN_addr."]
+
+
+class Health(TypedDict):
+    """What works in the cluster, as the members report it."""
+
+    duties: Annotated[list[Duty], "The duties of the master. Empty if no master acts, or if it runs an earlier release."]
+    paused_by: Annotated[str | None, "Who has paused the repairs of service and database. Null if they are not paused."]
+    uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
+    links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
+
+
 class Status(TypedDict):
     """The state of the cluster, as one node sees it."""
 
@@ -175,6 +211,7 @@ class Status(TypedDict):
     file: Annotated[FileVersion, "This node's own corosync.conf."]
     address: Annotated[Address | None, "The cloud IP. Null if none is configured."]
     service: Annotated[Service, "The manager service on this node."]
+    health: Annotated[Health, "The state of the master's duties and of the network. The same on every member."]
     locks: Annotated[Locks, "The lock files on this node. True: the file is known to exist and belongs to the daemon."]
     bad_messages: Annotated[int, "How many messages from other nodes could not be decoded."]
     ledger: Annotated[Ledger, "This node's replica of the ledger."]

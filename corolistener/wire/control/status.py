@@ -5,13 +5,16 @@ from collections.abc import Iterator
 import corolistener
 from corolistener.core.mastership.differences import Difference
 from corolistener.core.model.config import CloudAddress
+from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
+from corolistener.core.status.health import HealthStatus
 from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, RolledBack, Status
 from corolistener.core.status.outlook import Outlook
 from corolistener.wire.answers import status as answers
 from corolistener.wire.control.arguments import Frame
 
+NAMES_MOST = 20
 _HOOK = {True: "silent", False: "called", None: None}
 _STATES = {True: "held", False: "none", None: "in-doubt"}
 
@@ -47,7 +50,8 @@ def status_frame(
         "config": {"version": status.agreed.version, "sha256": status.agreed.sha256, "rewriting": status.rewriting},
         "file": {"version": status.file.version, "sha256": status.file.sha256},
         "address": None if cloud is None else _address_frame(cloud, status),
-        "service": {"state": {True: "running", False: "stopped", None: "in-doubt"}[duties["service"]]},
+        "service": {"state": _service_state(status)},
+        "health": _health_frame(status.health),
         "locks": {"service": duties["service-lock"] is True, "relocated": duties["relocated-lock"] is True},
         "bad_messages": status.bad_messages,
         "ledger": _ledger_frame(status.ledger),
@@ -63,6 +67,34 @@ def status_frame(
         "panic": None
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
+    }
+
+
+def _service_state(status: Status) -> str:
+    failed = status.acting and any(
+        each.duty == "service" and each.condition is Condition.FAILED for each in status.health.duties
+    )
+    return "stopped" if failed else {True: "running", False: "stopped", None: "in-doubt"}[dict(status.duties)["service"]]
+
+
+def _health_frame(health: HealthStatus) -> answers.Health:
+    return {
+        "duties": [
+            {"duty": each.duty, "state": each.condition.value, "why": each.why or None, "failures": each.failures}
+            for each in health.duties
+        ],
+        "paused_by": health.paused_by or None,
+        "uplinks": [
+            {
+                "node": each.node,
+                "device": each.device,
+                "why": each.why,
+                "count": len(each.vms),
+                "vms": list(each.vms[:NAMES_MOST]),
+            }
+            for each in health.uplinks
+        ],
+        "links": [{"node": node, "other": other, "link": link} for node, other, link in health.links],
     }
 
 

@@ -1,0 +1,65 @@
+"""Describes the health of the cluster in sentences. `status`, `check` and `why master` print the same sentences."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from corolistener.cli.common import render, vm_text
+from corolistener.wire.answers.status import Duty, Health, LostUplink
+
+CONDITION = {
+    "ok": "works",
+    "waiting": "waits until it is known to have stopped on the former master",
+    "starting": "is starting",
+    "failed": "has FAILED",
+    "unwatched": "was started, but is not watched",
+}
+LEVELS = {"ok": "ok", "starting": "note", "unwatched": "warning"}
+"""The level at which `check` reports a condition. Any other condition is an error."""
+TOPICS = {"address": "cloud IP"}
+
+
+class Line(NamedTuple):
+    """One fact. `level` is a level of cli/checks/findings."""
+
+    level: str
+    topic: str
+    text: str
+
+
+def lines(health: Health, master: int | None, names: dict[int, str]) -> Iterator[Line]:
+    """Yield the state of the master's duties, followed by the problems of the network."""
+    yield from duties(health, master, names)
+    for uplink in health["uplinks"]:
+        yield _uplink(uplink, vm_text.called(names, uplink["node"]))
+    for each in health["links"]:
+        pair = " and ".join(vm_text.called(names, node) for node in (each["node"], each["other"]))
+        yield Line("warning", "ring link", f"link {each['link']} between {pair} is down; another link still works")
+
+
+def duties(health: Health, master: int | None, names: dict[int, str]) -> Iterator[Line]:
+    """Yield the state of each duty of the master, and the pause."""
+    for duty in health["duties"]:
+        yield _duty(duty, vm_text.called(names, master or 0), bool(health["paused_by"]))
+    if health["paused_by"]:
+        text = f"paused by {health['paused_by']}: service and database are not repaired until `corolistener service resume`"
+        yield Line("warning", "watching", text)
+
+
+def _duty(duty: Duty, master: str, paused: bool) -> Line:
+    state, failures = duty["state"], duty["failures"]
+    level, what = LEVELS.get(state, "error"), render.word(CONDITION, state)
+    if paused and state == "failed" and duty["duty"] != "address":
+        level, what = "warning", "is down"
+    text = f"on {master} {what}"
+    text += f": {duty['why']}" if duty["why"] and state != "ok" else ""
+    text += f" (recent failures: {failures})" if failures else ""
+    return Line("warning" if failures and level in ("ok", "note") else level, TOPICS.get(duty["duty"], duty["duty"]), text)
+
+
+def _uplink(uplink: LostUplink, node: str) -> Line:
+    text = f"{uplink['device']} on {node} does not reach the network: {uplink['why']}"
+    if not uplink["count"]:
+        return Line("warning", "uplink", f"{text}; no VM uses it there")
+    vms = ", ".join(uplink["vms"]) + ", ..." * (uplink["count"] > len(uplink["vms"]))
+    mend = f"`corolistener drain {uplink['node']}` or `corolistener vm migrate` moves them"
+    return Line("error", "uplink", f"{text}; cut off: {vm_text.count(uplink['count'])} ({vms}); {mend}")

@@ -1,0 +1,228 @@
+"""Watches the duties of the acting master: the cloud IP, the database and the service.
+
+A duty fails if its check reports that it is down, or if the action that takes it fails. The master then takes the duty again.
+After more than `max_restarts` failures the master gives up (core/mastership/ability), and the election prefers another node.
+The repairs continue for as long as this node stays master.
+
+Only a clear "down" from a trusted hook is a failure. The shipped hooks are trusted. Another hook is trusted once it has
+reported that its duty works. A check that hangs or fails proves nothing, and is only reported.
+"""
+
+from collections.abc import Iterator
+
+from corolistener.core.mastership import ability
+from corolistener.core.mastership.duties import Duty, DutyName, Watch
+from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.health import WHY_MOST, Condition, DutyHealth
+from corolistener.core.model.later import Extra
+from corolistener.core.model.lifecycle import Mode, Phase
+from corolistener.core.protocol.events import DutyChecked, Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+FORGIVEN_MS = 600_000
+"""The failures of a duty are forgotten after it has worked for this time."""
+STABLE_MS = 30_000
+"""A master that gave up but was not replaced is able again after its duties have worked for this time."""
+ATTEMPTS_MS = 3000
+"""Failed attempts to take a duty count as one failure within this time, because the first retries follow each other quickly."""
+REPAIR_MS = 1000
+"""The delay of the second repair. The first repair is immediate, and each later one waits twice as long."""
+START_MS = 10_000
+"""The least time that a custom hook gets between a successful start and the report that its duty works."""
+PAUSE = ("watching", "paused")
+"""The kind and key of the ledger row that pauses the watching. Its text names the operator."""
+
+
+def paused_by(s: MastershipScope) -> str:
+    """Return the operator who has paused the watching of service and database; '' if it is not paused."""
+    row = s.replica.ledger.extras.get(PAUSE)
+    return row.text if row is not None else ""
+
+
+def pause_row(paused: bool, by: str) -> Extra:
+    """Return the ledger row that begins or ends a pause."""
+    return Extra(*PAUSE, (by or "an operator") if paused else "")
+
+
+def _hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
+    """Yield the configured duties that a hook checks, each with the path of a custom hook, or '' for the shipped hook."""
+    serving = s.config.serving
+    if serving.promotes:
+        yield s.duties.database, serving.database_hook
+    if serving.hook is not None:
+        yield s.duties.service, serving.hook
+
+
+def _watched(s: MastershipScope) -> list[Duty]:
+    return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _hooks(s)]
+
+
+def to_check(s: MastershipScope) -> dict[str, int]:
+    """Return the duties that the daemon must check now, each with the number that `DutyChecked` must carry."""
+    held = [duty for duty, _ in _hooks(s) if s.role.acting and duty.established and duty.ticket is None]
+    return {duty.name.value: duty.watch.run for duty in held}
+
+
+def checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
+    """Record the result of a check, unless the duty was taken again after the check began."""
+    for duty, hook in _hooks(s):
+        watch = duty.watch
+        if duty.name.value == event.duty and to_check(s).get(event.duty) == event.run:
+            watch.works, watch.why = event.works, event.why[-WHY_MOST:]
+            if event.works and not watch.confirmed:
+                watch.start_ms = now - watch.since if watch.since else None
+            if event.works:
+                watch.confirmed, watch.trusted = True, hook
+
+
+def heard(s: MastershipScope, sender: NodeId, duties: tuple[DutyHealth, ...]) -> None:
+    """Record the master's report. Trust the hooks that work there, so that a duty which never comes up here is noticed."""
+    if sender != s.elected.master or sender == s.me or s.duties.heard == (sender, duties):
+        return
+    s.duties.heard = sender, duties
+    for duty, hook in _hooks(s):
+        if any(each.duty == duty.name.value and each.condition is Condition.OK for each in duties):
+            duty.watch.trusted = hook
+
+
+def finished(s: MastershipScope, duty: Duty, outcome: Outcome, now: Instant) -> None:
+    """Record the outcome of an action that takes a duty."""
+    watch = duty.watch
+    if not duty.toward or not s.role.acting or outcome.result is Result.SUPERSEDED or duty not in _watched(s):
+        return
+    watch.check_anew()
+    watch.why = outcome.why[-WHY_MOST:]
+    if outcome.result is Result.DONE:
+        duty.established, watch.since, watch.confirmed = True, now, False
+    elif outcome.result is not Result.LATER:
+        # A problem of the machine has its own, shorter bar. It must not also count as a failure of the duty.
+        counts = not s.ability.machine.found and not (watch.failure and now < watch.counted_at + ATTEMPTS_MS)
+        _fail(s, duty, watch.why or outcome.result.value, counts, now)
+
+
+def proceed(s: MastershipScope, now: Instant) -> None:
+    """Mark failed duties for repair, and log failures and recoveries."""
+    _follow_pause(s)
+    if not s.role.acting:
+        for duty in s.duties.all() if s.mode is not Mode.ADOPTING else ():
+            duty.established, duty.watch.failure, duty.watch.failures = False, "", 0
+        return
+    if (why := s.ability.uplink.why) and s.duties.address.watch.failure != why:
+        _fail(s, s.duties.address, why, False, now)
+    for duty, hook in _hooks(s):
+        _judge(s, duty, hook, now)
+    for duty in _watched(s):
+        _recover(s, duty, now)
+    if s.ability.gave_up and (s.duties.paused or all(_works_for(duty, STABLE_MS, now) for duty in _watched(s))):
+        ability.forgive(s)
+
+
+def _follow_pause(s: MastershipScope) -> None:
+    by = paused_by(s)
+    if bool(by) == s.duties.paused:
+        return
+    s.duties.paused = bool(by)
+    s.out.note(NoteCode.WATCHING_PAUSED, by=by) if by else s.out.note(NoteCode.WATCHING_RESUMED)
+    for duty, _ in _hooks(s):
+        duty.watch.check_anew()  # the last check may be older than the operator's last step
+
+
+def _judge(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> None:
+    """Start the repair of a duty that is down. The service waits for the database, whose failure may be the cause."""
+    condition = _observed(s, duty, hook, now)
+    if condition is Condition.UNWATCHED:
+        s.tell(f"unwatched-{duty.name.value}", NoteCode.DUTY_UNWATCHED, duty=duty.name.value, why=duty.watch.why)
+    elif condition is Condition.OK:
+        s.out.told.pop(f"unwatched-{duty.name.value}", None)
+    waits = s.duties.paused or (duty is s.duties.service and s.duties.database.watch.failure)
+    if condition is Condition.FAILED and duty.had is True and not waits:
+        _fail(s, duty, duty.watch.why, True, now)
+        repairs = duty.watch.failures - 1 or int(bool(s.ability.gave_up))
+        duty.had, duty.retry_at = None, Instant(now + (s.config.timing.pause_ms(repairs, REPAIR_MS) if repairs else 0))
+
+
+def _observed(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condition:
+    """Return the state of a duty according to its last check."""
+    watch = duty.watch
+    if not duty.established or duty.ticket is not None:
+        return Condition.STARTING
+    if watch.works is None:
+        return Condition.UNWATCHED if watch.why and not duty.failures else Condition.STARTING
+    if watch.works:
+        return Condition.OK
+    if not watch.confirmed and now < _started_by(s, watch, hook):
+        return Condition.STARTING
+    return Condition.FAILED if hook in ("", watch.trusted) else Condition.UNWATCHED
+
+
+def _started_by(s: MastershipScope, watch: Watch, hook: str) -> Instant:
+    """Return the time by which the hook must report that a started duty works.
+
+    A shipped hook returns only when its duty runs. A custom hook may return earlier. It gets the service's timeout at first,
+    and then twice the time that it last needed. Each further failure doubles that time, so a slow start is not cut short.
+    """
+    most_ms = s.config.serving.stop_ms if hook else 0
+    if watch.start_ms is None or hook != watch.trusted:
+        return Instant(watch.since + most_ms)
+    return Instant(watch.since + min(most_ms, max(START_MS, 2 * watch.start_ms) << min(16, max(0, watch.failures - 1))))
+
+
+def _fail(s: MastershipScope, duty: Duty, why: str, counts: bool, now: Instant) -> None:
+    """Record a failure of a duty. Give up if the failure `counts` and is one too many."""
+    watch, name = duty.watch, duty.name.value
+    first, watch.failure = not watch.failure, why or "it is down"
+    if first:
+        watch.failed_at = now
+    if counts:
+        watch.failures, watch.counted_at = watch.failures + 1, now
+    if first or counts:
+        s.out.note(NoteCode.DUTY_FAILED, duty=name, why=watch.failure, failures=watch.failures)
+    if counts and watch.failures > s.config.serving.max_restarts and not s.duties.paused:
+        if not s.ability.gave_up:
+            s.out.note(NoteCode.DUTY_GIVEN_UP, duty=name, why=watch.failure, failures=watch.failures)
+        ability.give_up(s, name, f"its {name} keeps failing: {watch.failure}", now)
+
+
+def _recover(s: MastershipScope, duty: Duty, now: Instant) -> None:
+    watch = duty.watch
+    if watch.failure and duty.had is True and _condition(s, duty, now) in (Condition.OK, Condition.UNWATCHED):
+        s.out.note(NoteCode.DUTY_REPAIRED, duty=duty.name.value, ms=now - watch.failed_at)
+        watch.failure = ""
+    if _works_for(duty, FORGIVEN_MS, now):
+        watch.failures = 0
+
+
+def _works_for(duty: Duty, ms: int, now: Instant) -> bool:
+    return duty.had is True and not duty.watch.failure and now >= duty.watch.since + ms
+
+
+def _condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
+    if duty.name is DutyName.ADDRESS:
+        return Condition.FAILED if s.ability.uplink.why else Condition.OK if duty.had else Condition.STARTING
+    return next(_observed(s, duty, hook, now) for each, hook in _hooks(s) if each is duty)
+
+
+def report(s: MastershipScope, now: Instant) -> None:
+    """Update the state of the watched duties, which the heartbeats of the acting master carry."""
+    s.duties.report = tuple(_reported(s, duty, now) for duty in _watched(s)) if s.role.acting else ()
+
+
+def _reported(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
+    watch, condition = duty.watch, _condition(s, duty, now)
+    if watch.failure and not (s.duties.paused and condition is Condition.OK):
+        return DutyHealth(duty.name.value, Condition.FAILED, watch.failure, watch.failures)
+    if s.role.phase is Phase.WAITING and duty is not s.duties.address and not duty.established:
+        condition = Condition.WAITING
+    return DutyHealth(duty.name.value, condition, watch.why, watch.failures)
+
+
+def deadline(s: MastershipScope) -> list[Instant]:
+    """Return when a start is overdue, and when failures are forgotten."""
+    if not s.role.acting:
+        return []
+    at = [_started_by(s, duty.watch, hook) for duty, hook in _hooks(s) if duty.watch.works is False]
+    for watch in (duty.watch for duty in _watched(s)):
+        at += [Instant(watch.since + FORGIVEN_MS)] * bool(watch.failures)
+        at += [Instant(watch.since + STABLE_MS)] * bool(s.ability.gave_up)
+    return at

@@ -1,0 +1,50 @@
+"""The health reports that members send to each other: the master's duties, and each member's devices and ring links."""
+
+from dataclasses import dataclass
+
+from corolistener.core.model.later import OpenEnum
+from corolistener.ids import NodeId
+
+WHY_MOST = 200
+"""Maximum length, in characters, of a reason that is sent to the members."""
+
+
+class Condition(OpenEnum):
+    """The observed state of one duty of the master."""
+
+    OK = "ok"
+    WAITING = "waiting"
+    """The duty is not started, because a former master may still have it."""
+    STARTING = "starting"
+    FAILED = "failed"
+    UNWATCHED = "unwatched"
+    """The duty was started, but its hook does not report whether it works."""
+
+
+@dataclass(frozen=True, slots=True)
+class DutyHealth:
+    """One duty of the master. `failures`: how often it has failed recently. `why`: the reason for the state, if known."""
+
+    duty: str
+    condition: Condition
+    why: str = ""
+    failures: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """The health report of one member.
+
+    - `gave_up`: True if the member is unable to be master only because a duty has failed repeatedly.
+    - `uplinks`: the network devices that do not reach the network, each with the reason.
+    - `links`: the ring links that are down although another link to that node works, as (node, link number).
+    """
+
+    gave_up: bool = False
+    uplinks: tuple[tuple[str, str], ...] = ()
+    links: tuple[tuple[NodeId, int], ...] = ()
+
+    @property
+    def cut_off(self) -> dict[str, str]:
+        """The needs of VMs (core/model/needs) that name a device in `uplinks`, each with that device."""
+        return {f"{kind} {device}": device for device, _ in self.uplinks for kind in ("bridge", "device")}

@@ -1,0 +1,106 @@
+"""Finds the network devices that do not reach the network, and reports each change to the core.
+
+A device's own carrier does not show that. The tap device of any VM keeps the carrier of a bridge up, and a bond without link
+monitoring never loses its carrier. So the devices below a bridge, bond or VLAN are examined too.
+"""
+
+import asyncio
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+
+from corolistener.core.protocol.events import UplinksChanged
+from corolistener.effects.addresses import echo
+from corolistener.effects.addresses.links import Link, Links
+
+GUEST = re.compile(r"(vnet|tap|vif|veth|fwpr|fwln|macvtap)")
+"""How libvirt, Xen, LXC, Docker and Proxmox begin the names of the ports that lead to guests."""
+JOINING = ("bridge", "bond", "team")
+STACKED = ("vlan", "macvlan", "ipvlan")
+DEVICES_MOST = 64
+"""Maximum number of reported devices."""
+DEPTH_MOST = 8
+ECHO_S, ECHO_MISSES = 0.5, 5
+"""The interval of the echo requests to `[cloud] probe`, and how many in a row must stay unanswered."""
+
+
+def _leads_out(port: Link) -> bool:
+    """Return whether a port may lead to other machines. A veth does so only if its peer is in another namespace."""
+    if port.kind in ("tun", "dummy") or (port.kind in ("", "veth", "macvtap") and GUEST.match(port.name)):
+        return False
+    return port.kind != "veth" or not port.parent
+
+
+class Topology:
+    """The network devices at one moment. `connected` has the indexes of bridges and bonds that have had an uplink before."""
+
+    def __init__(self, links: Iterable[Link], connected: frozenset[int] = frozenset()) -> None:
+        self._links = {link.index: link for link in links}
+        ports = defaultdict[int, list[Link]](list)
+        for link in filter(_leads_out, self._links.values()):
+            ports[link.master].append(link)
+        # A veth beside a real uplink leads to a container.
+        self._uplinks = {index: [each for each in some if each.kind != "veth"] or some for index, some in ports.items()}
+        self.connected = frozenset(index for index in self._links if index in self._uplinks or index in connected)
+
+    def fault(self, link: Link, depth: int = 0) -> str:
+        """Return why the device does not reach the network, or ''."""
+        if not link.up:
+            return f"{link.name} is down"
+        below = self._uplinks.get(link.index, []) if link.kind in JOINING else []
+        if link.kind in STACKED and link.parent in self._links:
+            below = [self._links[link.parent]]
+        faults = [self.fault(each, depth + 1) for each in below] if depth < DEPTH_MOST else []
+        if faults and all(faults):
+            return ", ".join(sorted(faults))
+        if link.kind in JOINING and not below and link.index in self.connected:
+            return f"{link.name} has lost its uplink"
+        return "" if link.running else f"{link.name} has no carrier"
+
+    def faults(self) -> dict[str, str]:
+        """Return the faults of the devices that VMs may use. Omits unused devices, and bridges that only connect guests."""
+        tops = [link for link in self._links.values() if not link.master and _leads_out(link)]
+        used = [link for link in tops if (link.index in self.connected if link.kind == "bridge" else link.up)]
+        used.sort(key=lambda link: (link.kind != "bridge", link.name))
+        return dict([(link.name, why) for link in used if (why := self.fault(link))][:DEVICES_MOST])
+
+
+class Uplinks:
+    """Reports the faults of the cloud IP's device and of the devices that VMs may use."""
+
+    def __init__(self, links: Links, observe: Callable[[UplinksChanged], None]) -> None:
+        self._links, self._observe = links, observe
+        self._device, self._probe, self._misses = "", "", 0
+        self._configured = False
+        self._connected = frozenset[int]()
+        self._told: UplinksChanged | None = None
+
+    def configure(self, device: str, probe: str) -> None:
+        """Set the cloud IP's device and the address that must answer through it; '' if there is none."""
+        self._configured = True
+        if (device, probe) != (self._device, self._probe):
+            self._device, self._probe, self._misses, self._told = device, probe, 0, None
+
+    def look(self) -> None:
+        """Report the faults if they have changed. A missing device is not reported here, but by effects/service/probes."""
+        if not self._configured:
+            return
+        topology = Topology(self._links.all(), self._connected)
+        self._connected, faults = topology.connected, topology.faults()
+        if self._device and (link := self._links.find(self._device)):
+            silent = f"{self._probe} does not answer" if self._misses >= ECHO_MISSES else ""
+            faults |= {self._device: why} if (why := topology.fault(link) or silent) else {}
+        if (event := UplinksChanged(tuple(sorted(faults.items())))) != self._told:
+            self._told = event
+            self._observe(event)
+
+    async def run(self) -> None:
+        """Probe the configured address until cancelled."""
+        while True:
+            if not self._probe:
+                await asyncio.sleep(2 * ECHO_S)
+                continue
+            silent = self._misses >= ECHO_MISSES
+            self._misses = 0 if await echo.answers(self._probe, self._device, ECHO_S) else self._misses + 1
+            if silent != (self._misses >= ECHO_MISSES):
+                self.look()

@@ -1,0 +1,138 @@
+"""Checks again and again whether the service and the database of the master work, and reports each change to the core.
+
+A hook is polled. If the main process is known (a systemd unit, PostgreSQL), its end triggers the next check at once.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from corolistener.core.protocol.events import DutyChecked
+from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S, Service
+from corolistener.errors import EffectError
+from corolistener.host.programs import Programs
+from corolistener.host.threads import detached
+
+USAGE = 2
+"""The exit status of a hook that does not know a verb."""
+UNKNOWN_S = 5.0
+"""The least pause after a check without a result, so that hooks that hang do not pile up."""
+SOON_S, SOON_TIMES = 0.05, 5
+"""The checks that follow the end of a main process, because systemd may learn of the end later than this daemon."""
+PROPERTIES = "ActiveState,SubState,Result,MainPID,NRestarts"
+
+
+class Seen(NamedTuple):
+    """The result of one check (see `DutyChecked`). `pid`: the main process, or 0. `restarts`: systemd's own count, or ''."""
+
+    works: bool | None
+    why: str = ""
+    pid: int = 0
+    restarts: str = ""
+
+
+def unit_seen(unit: str, said: Mapping[str, str], restarts: str = "") -> Seen:
+    """Interpret the properties of a systemd unit. `restarts` is systemd's count of restarts at the previous check.
+
+    A restart by systemd (Restart=) is a failure too. Otherwise a unit that crashes again and again would never move.
+    """
+    state, result, count = said.get("ActiveState"), said.get("Result", "success"), said.get("NRestarts", "")
+    if state is None:
+        return Seen(None, f"systemctl does not show the state of {unit}")
+    if (
+        state in ("failed", "inactive")
+        or said.get("SubState") == "auto-restart"
+        or (state == "deactivating" and result != "success")
+    ):
+        return Seen(False, f"unit {unit} has " + ("stopped" if result == "success" else f"failed ({result})"))
+    if restarts and count not in (restarts, "0"):
+        return Seen(False, f"unit {unit} has ended, and systemd has restarted it")
+    return Seen(True, pid=int(pid) if (pid := said.get("MainPID", "")).isdecimal() else 0, restarts=count)
+
+
+class Checks:
+    """Runs one task for each duty that `wanted` lists. `every_s` is the pause between two checks."""
+
+    def __init__(self, service: Service, wanted: Callable[[], dict[str, int]], observe: Callable[[DutyChecked], None]) -> None:
+        self._service, self._wanted, self._observe = service, wanted, observe
+        self.every_s = 1.0
+        self._tasks: dict[tuple[str, int], asyncio.Task[None]] = {}
+        self._running = Programs()
+
+    def follow(self) -> None:
+        """Begin and end the checks as the core requires. Call this after each step of the core."""
+        wanted = self._wanted().items()
+        for key in self._tasks.keys() - wanted:
+            self._tasks.pop(key).cancel()
+        for key in wanted - self._tasks.keys():
+            self._tasks[key] = asyncio.get_running_loop().create_task(self._watch(*key))
+
+    def close(self) -> None:
+        """End all checks for good."""
+        self._wanted = dict
+        self.follow()
+
+    async def _watch(self, duty: str, run: int) -> None:
+        seen, told, soon = Seen(None), None, 0
+        while True:
+            try:
+                seen = await (self._database() if duty == "database" else self._manager(seen))
+            except (EffectError, OSError) as error:
+                seen = Seen(None, error.why if isinstance(error, EffectError) else f"the check cannot run: {error.strerror}")
+            if (event := DutyChecked(duty, run, seen.works, seen.why)) != told:
+                self._observe(told := event)
+            pause_s = max(self.every_s, UNKNOWN_S) if seen.works is None else self.every_s
+            if soon and seen.works:
+                soon -= 1
+                await asyncio.sleep(SOON_S)
+            else:
+                soon = SOON_TIMES * await _ends(seen.pid, pause_s)
+
+    async def _manager(self, before: Seen) -> Seen:
+        if unit := self._service.unit:
+            return unit_seen(unit, await self._properties(unit), before.restarts)
+        code, why = await self._service.check(database=False)
+        return Seen(True) if code == RUNNING else Seen(False if code == NOT_RUNNING else None, why)
+
+    async def _database(self) -> Seen:
+        code, why = await self._service.check(database=True)
+        if code != RUNNING:
+            return Seen(None if code == USAGE or code < 0 else False, why)
+        with contextlib.suppress(OSError, ValueError, TimeoutError):
+            text = await asyncio.wait_for(detached(Path(self._service.data, "postmaster.pid").read_bytes), self.every_s)
+            return Seen(True, pid=int(text.partition(b"\n")[0]))
+        return Seen(True)
+
+    async def _properties(self, unit: str) -> dict[str, str]:
+        with os.fdopen(os.memfd_create("unit"), "rb") as output:
+            try:
+                async with asyncio.timeout(STATUS_S):
+                    words = ("systemctl", "show", f"--property={PROPERTIES}", "--", unit)
+                    await self._running.run(words, {}, b"", stdout=output.fileno())
+            except TimeoutError:
+                raise EffectError("status", f"systemd: no answer for {STATUS_S:.0f} s") from None
+            output.seek(0)
+            lines = output.read().decode(errors="replace").splitlines()
+        return dict(line.partition("=")[::2] for line in lines)
+
+
+async def _ends(pid: int, within_s: float) -> bool:
+    """Wait until the process ends, but at most `within_s`. Return whether it has ended. Without a process, just wait."""
+    try:
+        descriptor = os.pidfd_open(pid)
+    except (OSError, OverflowError):
+        await asyncio.sleep(within_s)
+        return False
+    loop, ended = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(descriptor, ended.set)
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(within_s):
+                await ended.wait()
+        return ended.is_set()
+    finally:
+        loop.remove_reader(descriptor)
+        os.close(descriptor)

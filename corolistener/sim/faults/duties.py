@@ -1,0 +1,110 @@
+"""Faults of a living master's duties: a service or database that dies, hooks that mislead, and a lost uplink or ring link."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+from corolistener.core.protocol.events import Configured, RequestMade, RingLinksChanged
+from corolistener.core.protocol.requests import ServiceRequest
+from corolistener.ids import NodeId
+from corolistener.sim.faults.fault import Fault, Undo
+from corolistener.sim.machine.machines import Ailments
+from corolistener.sim.world import serving
+from corolistener.sim.world.world import World
+
+LONG = (4000, 9000, 20_000, 40_000, 80_000)
+
+
+def _dies(duty: str, world: World, node: NodeId, words: Sequence[str]) -> None:
+    world.machines[node].dies(duty, world.heap.now)
+
+
+def _keeps_dying(duty: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Kill the service or the database at the interval in `words`, whenever it runs on this node."""
+    ailments = world.machines[node].ailments
+
+    def again() -> None:
+        if duty in ailments.dying:
+            world.machines[node].dies(duty, world.heap.now)
+            world.heap.after(int(words[0].removesuffix("ms")), again)
+
+    ailments.dying.add(duty)
+    again()
+    return partial(ailments.dying.discard, duty)
+
+
+def _set(name: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    setattr(world.machines[node].ailments, name, True)
+    return partial(setattr, world.machines[node].ailments, name, False)
+
+
+def _custom_hook(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Install a custom hook. Its `status` never reports a running service (`mute`), or only some time after the start."""
+    ailments = world.machines[node].ailments
+    ailments.status_mute, ailments.start_ms = words[0] == "mute", 0 if words[0] == "mute" else int(words[0].removesuffix("ms"))
+    serving.serve(world, node, replace(world.serving.get(node, world.options.serving), hook=f"/{node}/{words[0]}"))
+
+
+def _uplink_lost(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Pull the cable of the cloud IP's device, or of the bridge in `words`. The ring has a network of its own."""
+    device = words[0] if words else world.options.cloud.device if world.options.cloud is not None else "vmbr0"
+    _plug(world, node, device, False)
+    return partial(_plug, world, node, device, True)
+
+
+def _plug(world: World, node: NodeId, device: str, plugged: bool) -> None:
+    ailments = world.machines[node].ailments
+    ailments.unplugged = ailments.unplugged - {device} if plugged else ailments.unplugged | {device}
+    world.observe(node, ailments.uplinks())
+
+
+def _ring_link_down(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Cut the first of two ring links of this node. The ring goes on."""
+    others = [each for each in world.machines if each != node]
+
+    def tell(down: bool) -> None:
+        for me in world.machines:
+            peers = (others if me == node else [node]) * down
+            world.observe(me, RingLinksChanged(tuple((n, 0) for n in peers), tuple((n, f"198.51.100.{n}") for n in peers)))
+
+    tell(True)
+    return partial(tell, False)
+
+
+def _ask(world: World, node: NodeId, paused: bool | None) -> None:
+    world.requests += 1
+    world.observe(node, RequestMade(world.requests, ServiceRequest(paused), "operator"))
+
+
+def _paused(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    _ask(world, node, True)
+    return partial(_ask, world, node, False)
+
+
+def restore(world: World, node: NodeId) -> None:
+    """Clear all faults that this module defines. A reload makes the node forget their consequences."""
+    machine, daemon = world.machines[node], world.daemons.get(node)
+    ailments, machine.ailments = machine.ailments, Ailments(died=machine.ailments.died)
+    ailments.dying.clear()
+    if ailments.unplugged:
+        world.observe(node, machine.ailments.uplinks())
+    if daemon is not None and daemon.pump.core.state.ability.gave_up:
+        daemon.do(lambda: daemon.pump.post(Configured(daemon.config, reloaded=True)))
+
+
+_INTERVAL = lambda dice, nodes: (dice.choice(("100ms", "700ms", "3000ms", "8000ms")),)  # noqa: E731
+DUTY_FAULTS: dict[str, Fault] = {
+    "service-dies": Fault(partial(_dies, "service"), 3),
+    "database-dies": Fault(partial(_dies, "database"), 2),
+    "database-hangs": Fault(partial(_dies, "hung"), 1),
+    "service-keeps-dying": Fault(partial(_keeps_dying, "service"), 3, LONG, _INTERVAL),
+    "database-keeps-dying": Fault(partial(_keeps_dying, "database"), 1, LONG, _INTERVAL),
+    "service-cannot-start": Fault(partial(_set, "start_fails"), 2, LONG),
+    "service-status-hangs": Fault(partial(_set, "status_hangs"), 1, LONG),
+    "custom-hook": Fault(_custom_hook, 2, (), lambda dice, nodes: (dice.choice(("mute", "0ms", "8000ms", "25000ms")),)),
+    "uplink-lost": Fault(_uplink_lost, 3, (500, 1500, *LONG)),
+    "ring-link-down": Fault(_ring_link_down, 1, LONG),
+    "watching-paused": Fault(_paused, 0, LONG),
+    "failures-cleared": Fault(lambda world, node, words: _ask(world, node, None), 0),
+}
+"""Aimed runs draw the faults that have a weight."""
