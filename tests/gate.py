@@ -42,6 +42,7 @@ STORIES = {
     "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
     "requests about VMs": [
         "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",
+        "vms_requests a_drain_ends_with_libvirts_reason_and_the_next_one_does_not_repeat_it",
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],

@@ -25,6 +25,19 @@ If the daemon is older than the command, the keys that the daemon does not know 
 .PP
 Programs can also send requests to the daemon's sockets. REQUESTS lists each verb with its socket, arguments and answer.
 .PP
+A request about a VM or a maintenance is answered as soon as the cluster has accepted it. With
+.B wait_ms
+(at most 1000000000), the daemon sends the progress report
+.B accepted
+instead, then
+.B waiting
+once a second, and answers when the work has ended or the time is over. A failure is the error
+.BR failed ,
+and its text gives the reason. An older daemon ignores
+.BR wait_ms ,
+and its answer has no key
+.BR done .
+.PP
 .B a.b
 is the key
 .B b

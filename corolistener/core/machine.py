@@ -14,7 +14,7 @@ from corolistener.core.mastership import ability, address, health, mastership, s
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import ledger_requests, vm_requests
+from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.protocol.actions import Action, DropAddress, KillService, Lock, ReleaseLock
 from corolistener.core.protocol.events import (
     AddressAppeared,
@@ -273,6 +273,7 @@ class Core(Questions):
             s.out.do(action)
         for requests in (s.requests.asked, s.changes.requests):
             requests.abandon("broken", EXPLANATION, s.out)
+        results.abandon(s)
         timing = s.config.timing
         self.broken = Broken(
             out=s.out,

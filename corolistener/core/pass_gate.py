@@ -69,7 +69,7 @@ def changes_nothing(s: State, event: Event) -> bool:
     Nearly all events are quiet:
     - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption;
     - the completion of a watchdog feed, or of storing a definition;
-    - inventories, unless this node is the acting master;
+    - inventories, unless this node is the acting master or follows a request;
     - new placements that arrive during a ledger write, because a full pass follows that write anyway.
     """
     match event:
@@ -80,10 +80,10 @@ def changes_nothing(s: State, event: Event) -> bool:
         case Delivered(message=Definition()):
             return not s.instances.waiting and not s.definitions.to_multicast
         case Delivered(message=Inventory()):
-            return not s.role.acting
+            return not _reads_every_change(s)
         case Delivered(message=Append(rows=rows)):
             later = s.replica.writing is not None or s.replica.texts_first
-            return later and not s.role.acting and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
+            return later and not _reads_every_change(s) and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
         case Finished(ticket, outcome):
             awaited = s.instances.waiting or s.replica.behind
             return ticket == s.watchdog.feeding or (s.definitions.expected(ticket, outcome) and not awaited)
@@ -95,6 +95,11 @@ def changes_nothing(s: State, event: Event) -> bool:
 def _awaits_store(s: State, node: NodeId) -> bool:
     """Return whether this master waits until the member has stored a VM that was adopted in an earlier term."""
     return s.role.acting and node in s.planning.unread and bool(adopted.inherited(s, node))
+
+
+def _reads_every_change(s: State) -> bool:
+    """Return whether this node acts as master, or follows an operator's request to its result (core/operators/results)."""
+    return s.role.acting or bool(s.requests.followed)
 
 
 def _awaits_start_order(s: State) -> bool:
@@ -109,7 +114,9 @@ def looked_at(s: State) -> tuple[int, ...]:
     """
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     mattering = (
-        upto if s.role.acting or holders or s.requests.uncommitted or _awaits_start_order(s) else min(upto, s.instances.upto)
+        upto
+        if _reads_every_change(s) or holders or s.requests.uncommitted or _awaits_start_order(s)
+        else min(upto, s.instances.upto)
     )
     return mattering, s.instances.turn, s.replica.concerned
 

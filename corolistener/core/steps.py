@@ -12,7 +12,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, delegation, health, mastership, service_limits, standby
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.operators import ledger_requests, vm_requests
+from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
@@ -71,8 +71,9 @@ def _configuration(s: State, now: Instant) -> Deadlines:
 
 
 def _requests(s: State, now: Instant) -> Deadlines:
-    """Answer operator requests that are committed or have timed out. No other step depends on this step."""
-    return *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out), *ledger_requests.answer(s, now)
+    """Answer operator requests that have ended or have timed out. No other step depends on this step."""
+    unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
+    return *unanswered, *ledger_requests.answer(s, now), *results.answer(s, now)
 
 
 def _announcements(s: State, now: Instant) -> Deadlines:

@@ -396,7 +396,7 @@ def test_nodes_are_listed_with_their_room_for_vms(typed: Type, scene: Scene, roo
 def test_a_drain_says_what_cannot_go(typed: Type, scene: Scene) -> None:
     scene.play("vm create big memory=14G on n2", "settle")
     done = typed("drain", "n2")
-    why = "1 of 1 VM left on n2; big: not enough memory (2 nodes)"
+    why = "1 VM is left on n2; big: not enough memory (2 nodes)"
     assert (done.status, done.err) == (1, f"corolistener: {why}; the cluster will retry\n")
 
 
@@ -404,6 +404,44 @@ def test_a_drain_ends_with_the_reason_if_migrations_fail_again(typed: Type, scen
     scene.play("hang n1 vm-migrate-fails")
     done = typed("drain", "n1")
     assert (done.status, "; web: " in done.err, done.err.endswith("; the cluster will retry\n")) == (1, True, True), done.err
+
+
+def test_the_next_drain_does_not_repeat_the_reason(typed: Type, scene: Scene) -> None:
+    scene.play("hang n1 vm-migrate-fails")
+    assert "web: it could not be moved: " in typed("drain", "n1").err
+    assert "it could not be moved" in typed("vm", "list").out
+    scene.play("works n1 vm-migrate-fails")
+    done = typed("drain", "n1")
+    assert (done.status, done.err, "could not" in done.out + typed("vm", "list").out) == (0, "", False)
+
+
+def test_a_program_gets_the_result_only_if_it_waits(scene: Scene, root: Path) -> None:
+    told: list[dict[str, Any]] = []
+    with connect_admin(str(root / "run"), 60) as daemon:
+        assert daemon.request("vm-move", {"vm": "web", "to": 2, "wait_ms": 600_000}, told.append) == {"node": 2, "done": True}
+        assert [each for each in told if each["code"] != "waiting"] == [{"code": "accepted", "node": 2}]
+        scene.play("hang n2 vm-migrate-fails", "hang n3 vm-shutdown")
+        with pytest.raises(RequestRefused, match="web was not moved from n2: ") as failed:
+            daemon.request("vm-move", {"vm": "web", "wait_ms": 600_000})
+        assert failed.value.code == "failed"
+        assert daemon.request("vm-move", {"vm": "web", "to": 1}) == {"node": 1}
+        assert daemon.request("vm-stop", {"vm": "db", "wait_ms": 0}) == {"node": 3, "done": False}
+        for wrong in (-1, 10**9 + 1, "5", True):
+            with pytest.raises(RequestRefused, match="wait_ms: expected a whole number"):
+                daemon.request("vm-start", {"vm": "db", "wait_ms": wrong})
+
+
+def test_a_daemon_that_reports_no_result_is_polled(typed: Type, scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    order = scene.operators._order
+    monkeypatch.setattr(scene.operators, "_order", lambda request, body: order(request._replace(args={}), body))
+    assert typed("vm", "migrate", "web", "--to", "n2").out.endswith("web runs on n2\n")
+    assert typed("vm", "stop", "web").out.endswith("web is off\n")
+    assert typed("vm", "start", "web").out.endswith("web runs on n2\n")
+    assert typed("drain", "n2").out.endswith("n2 is in maintenance, and no VM runs there\n")
+    scene.play("hang n3 vm-migrate-fails")
+    assert typed("vm", "migrate", "db").status == 1
+    scene.play("order n1 maintenance n1", "advance 2s")
+    assert typed("drain", "n3").status == 1
 
 
 def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Scene, root: Path) -> None:

@@ -1,4 +1,4 @@
-"""Lets a command wait for a long-running operation by polling the daemon and printing the progress.
+"""Lets a command wait for a long-running operation, and print the progress.
 
 The operation runs in the cluster, so it continues even if the command stops waiting.
 """
@@ -7,11 +7,12 @@ import argparse
 import sys
 import time
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain, exclude
 from corolistener.client import Client
+from corolistener.wire.answers.vms import Accepted
 
 POLL_S = 0.25
 LIMIT_S = 300.0
@@ -27,6 +28,17 @@ class Seen(NamedTuple):
 
 
 Look = Callable[[Client], Seen]
+
+
+class Operation(Protocol):
+    """The lines for a request whose result the daemon reports. `node` is the node that the daemon names."""
+
+    def begun(self, node: int) -> str: ...
+
+    def look(self, daemon: Client) -> Seen:
+        """Describe the progress. The exit status counts only with an older daemon, which reports no result."""
+
+    def done(self, daemon: Client, node: int) -> str: ...
 
 
 def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
@@ -63,6 +75,38 @@ def _seconds(text: str) -> float:
     return value
 
 
+def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operation: Operation, hint: str) -> int:
+    """Send a request about VMs, print its progress until the daemon reports the result, and return the exit status.
+
+    Raises RequestRefused if the request is refused or its work fails, and ClientError.
+    """
+    progress, accepted = Progress(), False
+
+    def told(report: dict[str, Any]) -> None:
+        nonlocal accepted
+        if report["code"] == "accepted":
+            accepted = True
+            print(operation.begun(report["node"]), flush=True)
+        if accepted and (seen := operation.look(daemon)).status is None:
+            progress.tell(seen.line)
+
+    limit = {"wait_ms": round(args.timeout * 1000)} if args.wait else {}
+    with session.admin(args.config) as daemon:
+        session.tell_panic(daemon.status())
+        try:
+            answer: Accepted = daemon.request(verb, {**wanted, **limit}, told)
+            if answer.get("done"):
+                return _ended(progress, Seen(operation.done(daemon, answer["node"] or 0), 0))
+        except KeyboardInterrupt:
+            return _interrupted(progress, hint)
+        finally:
+            progress.end()
+        if "done" in answer:
+            return _late(args.timeout, operation.look(daemon).line, hint)
+    print(operation.begun(answer["node"] or 0), flush=True)
+    return wait(args, operation.look, hint)  # with --no-wait, or with an older daemon
+
+
 def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
     """Call `look` repeatedly until the operation ends or `args.timeout` seconds have passed. Returns the exit status. Raises
     ClientError if the daemon cannot be reached. `hint` tells the user how to see the state later."""
@@ -77,7 +121,7 @@ def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
 
     Unlike `wait`, this does not connect to the daemon. Exceptions from `look` propagate to the caller.
     """
-    ends, progress, seen = time.monotonic() + timeout_s, Progress(), Seen("started")
+    ends, progress = time.monotonic() + timeout_s, Progress()
     try:
         while True:
             seen = look()
@@ -88,12 +132,21 @@ def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
                 break
             time.sleep(max(0.0, min(POLL_S, ends - time.monotonic())))
     except KeyboardInterrupt:
-        progress.end()
-        complain(f"stopped waiting, but the operation continues: {seen.line}; {hint}")
-        return 130
+        return _interrupted(progress, hint)
     finally:
         progress.end()
-    complain(f"not done after {timeout_s:g} s, still in progress: {seen.line}; {hint}")
+    return _late(timeout_s, seen.line, hint)
+
+
+def _interrupted(progress: "Progress", hint: str) -> int:
+    line = progress.last or "started"
+    progress.end()
+    complain(f"stopped waiting, but the operation continues: {line}; {hint}")
+    return 130
+
+
+def _late(timeout_s: float, line: str, hint: str) -> int:
+    complain(f"not done after {timeout_s:g} s, still in progress: {line}; {hint}")
     return EX_NOT_YET
 
 
@@ -112,17 +165,17 @@ class Progress:
 
     def __init__(self) -> None:
         self._terminal = sys.stdout.isatty()
-        self._last = ""
+        self.last = ""
 
     def tell(self, line: str) -> None:
         """Print a line if it differs from the previous one."""
-        if line == self._last:
+        if line == self.last:
             return
-        self._last = line
+        self.last = line
         print(f"\r\033[K{line}" if self._terminal else line, end="" if self._terminal else "\n", flush=True)
 
     def end(self) -> None:
         """End the current line, so that later output begins on a new line. Calling this again is harmless."""
-        if self._terminal and self._last:
+        if self._terminal and self.last:
             print(flush=True)
-        self._last = ""
+        self.last = ""

@@ -28,6 +28,5 @@ def run(args: argparse.Namespace) -> int:
             print("\n".join(vm_text.plan(planned, names, f"if {name} were drained")))
             return 1 if planned["owed"] or planned["frozen"] else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
-    session.request(args.config, "maintenance", {"node": node, "on": True, "drain": True})
-    print(f"{name} no longer accepts VMs, and its VMs are being moved off", flush=True)
-    return waiting.wait(args, progress.Draining(node, names, total), f"`corolistener vm list --node {node}` shows details")
+    wanted, hint = {"node": node, "on": True, "drain": True}, f"`corolistener vm list --node {node}` shows details"
+    return waiting.request(args, "maintenance", wanted, progress.Draining(node, names, total), hint)

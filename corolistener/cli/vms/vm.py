@@ -10,7 +10,7 @@ from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.cli.vms import progress
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers.vms import Accepted, Vm, VmList
+from corolistener.wire.answers.vms import Vm, VmList
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
@@ -119,38 +119,26 @@ def _found(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
     return found, session.node_names(args.config)
 
 
-def _order(args: argparse.Namespace, verb: str, **wanted: Any) -> int:
-    """Send a request about the VM to the daemon. Return the node id from the answer, or 0 if the answer names no node.
-    Raises RequestRefused."""
-    answer: Accepted = session.request(args.config, verb, {"vm": args.name, **wanted})
-    return answer["node"] or 0
-
-
-def _hint(args: argparse.Namespace) -> str:
-    return f"`{commands.about_vm('show', args.name)}` shows details"
+def _order(args: argparse.Namespace, verb: str, operation: waiting.Operation, **wanted: Any) -> int:
+    """Send a request about the VM, and wait for its result. Return the exit status. Raises RequestRefused."""
+    hint = f"`{commands.about_vm('show', args.name)}` shows details"
+    return waiting.request(args, verb, {"vm": args.name, **wanted}, operation, hint)
 
 
 def _start(args: argparse.Namespace) -> int:
-    before, names = _found(args)
+    starting = progress.Starting(*_found(args))
     node = {"node": session.node_id(args.config, args.on)} if args.on is not None else {}
-    where = _order(args, "vm-start", **node, **({"force": True} if args.force else {}))
-    print(f"{args.name} will start on {vm_text.called(names, where)}", flush=True)
-    return waiting.wait(args, progress.Starting(before, names), _hint(args))
+    return _order(args, "vm-start", starting, **node, **({"force": True} if args.force else {}))
 
 
 def _stop(args: argparse.Namespace) -> int:
-    before, names = _found(args)
-    _order(args, "vm-stop", force=args.force)
-    print(f"{args.name} will be stopped", flush=True)
-    return waiting.wait(args, progress.Stopping(before, names), _hint(args))
+    return _order(args, "vm-stop", progress.Stopping(*_found(args)), force=args.force)
 
 
 def _move(args: argparse.Namespace) -> int:
-    before, names = _found(args)
+    moving = progress.Moving(*_found(args))
     to = {"to": session.node_id(args.config, args.to)} if args.to is not None else {}
-    target = _order(args, "vm-move", live=args.action == "migrate", **to)
-    print(f"{args.name} is moving from {vm_text.called(names, before['node'])} to {vm_text.called(names, target)}", flush=True)
-    return waiting.wait(args, progress.Moving(before, names, target), _hint(args))
+    return _order(args, "vm-move", moving, live=args.action == "migrate", **to)
 
 
 def _set(args: argparse.Namespace) -> int:
@@ -165,12 +153,12 @@ def _set(args: argparse.Namespace) -> int:
         wanted["nodes"] = session.node_ids(args.config, args.nodes)
     if wanted.get("managed") is not True:
         session.vm(args.config, args.name)
-    _order(args, "vm-set", **wanted)
+    session.request(args.config, "vm-set", {"vm": args.name, **wanted})
     print(f"{args.name} is changed")
     return 0
 
 
 def _forget(args: argparse.Namespace) -> int:
-    _order(args, "vm-forget")
+    session.request(args.config, "vm-forget", {"vm": args.name})
     print(f"{args.name} is forgotten: the cluster does not start it any more, and its name is free")
     return 0

@@ -2,10 +2,12 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.model.rows import Placed, Version
 from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.open_requests import OpenRequests
-from corolistener.ids import Instant, NodeId, Ticket
+from corolistener.core.protocol.requests import FollowedRequest
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked
 
@@ -23,15 +25,38 @@ class Uncommitted:
 
 
 @dataclass(slots=True)
+class Followed:
+    """A request whose operator waits for the result, at most until `until` (core/operators/results).
+
+    - `granted_at`: the version of the ledger when the request was granted; None before that.
+    - `where`, `before`: the node that the grant named, and the VM's row at that time.
+    - `moving`: the moves in progress, each with its target and the error that the source has reported.
+    - `failures`: for each VM, the reasons of the moves that have failed since the grant.
+    - `done_at`: the version of the ledger in which the goal was reached.
+    """
+
+    request: FollowedRequest
+    until: Instant
+    granted_at: Version | None = None
+    where: NodeId = NodeId(0)
+    before: Placed | None = None
+    moving: dict[VmName, tuple[NodeId, str]] = field(default_factory=dict)
+    failures: dict[VmName, list[str]] = field(default_factory=dict)
+    done_at: Version | None = None
+
+
+@dataclass(slots=True)
 class PendingRequests:
     """The operator requests in progress.
 
     - `asked`: the unanswered requests that were made at this node.
+    - `followed`: the requests of this node that are answered only when their work has ended, by number.
     - `queue`: the requests that this node must handle as master, with their senders.
     - `edits`: the changes of VM policies that this node is writing, with the sender and number of each request.
     """
 
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
+    followed: dict[int, Followed] = field(default_factory=dict)
     queue: list[tuple[NodeId, RequestForwarded]] = field(default_factory=list)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)

@@ -11,6 +11,8 @@ from corolistener.core.model import needs
 from corolistener.core.model.levels import FORGET_SINCE, WATCHING_SINCE
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
+from corolistener.core.operators import results
+from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import choices, holds, inputs
 from corolistener.core.placement.planner import Placement
@@ -23,6 +25,7 @@ from corolistener.core.protocol.open_requests import unknown_to_some, unreachabl
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     FenceRequest,
+    FollowedRequest,
     ForgetRequest,
     MaintenanceRequest,
     MoveRequest,
@@ -32,6 +35,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.recovery import adoption, migration
+from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64
@@ -56,6 +60,8 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if isinstance(event.body, ServiceRequest) and s.group.level < WATCHING_SINCE:
         s.out.do(unknown_to_some(event.request, "watch the service"))
         return
+    if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
+        s.requests.followed[event.request] = Followed(event.body, Instant(now + event.wait_ms))
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
     )
@@ -67,7 +73,8 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
         return
     match message:
         case Granted(where=where):
-            s.requests.asked.answer(message.request, "ok", (("node", str(where)),) if where else (), s.out)
+            if not results.accepted(s, message.request, where):
+                s.requests.asked.answer(message.request, "ok", (("node", str(where)),) if where else (), s.out)
         case Refused(code=code, why=why):
             s.requests.asked.answer(message.request, code, (("why", why),), s.out)
         case _:
@@ -326,7 +333,7 @@ def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
         return Rows(maintenance=(replace(s.replica.ledger.maintenance[node], drained=True),)) if request.drain else EMPTY
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
     for name in s.replica.ledger.at.get(node, ()):
-        s.planning.retry_now(name)
+        s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
     return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation),))
 

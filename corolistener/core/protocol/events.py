@@ -363,11 +363,16 @@ class ConfirmAsked:
 
 @dataclass(frozen=True, slots=True)
 class RequestMade:
-    """An operator, `by`, sends a request about VMs or nodes to this node."""
+    """An operator, `by`, sends a request about VMs or nodes to this node.
+
+    With `wait_ms`, the final answer is the result of the work, if the work ends within that time (core/operators/results).
+    Without it, the final answer is the grant.
+    """
 
     request: int
     body: OperatorRequest
     by: str = ""
+    wait_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

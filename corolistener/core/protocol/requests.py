@@ -100,3 +100,5 @@ OperatorRequest = (
     | FenceRequest
     | ForgetRequest
 )
+FollowedRequest = StartRequest | StopRequest | MoveRequest | MaintenanceRequest
+"""The requests whose work continues after the grant, and whose result an operator can wait for."""

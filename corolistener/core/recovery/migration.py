@@ -35,6 +35,7 @@ def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Pla
     ledger = s.replica.ledger
     s.planning.in_transit_since = {name: since for name, since in s.planning.in_transit_since.items() if name in ledger.moving}
     s.planning.failed_to = {name: nodes for name, nodes in s.planning.failed_to.items() if name in ledger.placements}
+    s.planning.spare_attempts = {name: left for name, left in s.planning.spare_attempts.items() if name in ledger.placements}
     rows = {name: ledger.placements[name] for name in sorted(ledger.moving)}
     found = {name: _ended(s, row, lost, now) for name, row in rows.items() if not row.frozen}
     return {name: row for name, row in found.items() if row is not None}
@@ -63,7 +64,7 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
     why = here.stuck or f"node {row.to} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
-        s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
+        s.planning.back_off(row.vm.name, Instant(now + AGAIN_MS))
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
     # A suspended instance may have run on the target node meanwhile, so its memory may be outdated.
@@ -120,6 +121,7 @@ def _waited(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
 def _told(s: RecoveryScope, row: Placed) -> Placed:
     s.planning.failed_to.pop(row.vm.name, None)
+    s.planning.spare_attempts.pop(row.vm.name, None)
     s.out.note(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
     return row
 

@@ -6,6 +6,10 @@ from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.messages import Alarm
 from corolistener.ids import Instant, NodeId, VmName
 
+DRAIN_ATTEMPTS = 2
+"""How often a new drain tries to move a VM before the back-off applies. The second attempt prefers another target, because the
+first target may have been the cause of the failure."""
+
 
 @dataclass(slots=True)
 class Planning:
@@ -18,6 +22,8 @@ class Planning:
     """The inputs of the last planning pass. The master skips planning while they are unchanged."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
+    spare_attempts: dict[VmName, int] = field(default_factory=dict)
+    """For each VM of a new drain, how many failed moves are retried without a back-off."""
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)
     """For each VM, the destinations of the moves that have failed since the VM last moved successfully."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
@@ -27,6 +33,16 @@ class Planning:
         """Record that a member has reported its VMs."""
         self.unread.add(sender)
 
-    def retry_now(self, name: VmName) -> None:
-        """Cancel the VM's back-off, because an operator has requested a new attempt."""
+    def retry_now(self, name: VmName, attempts: int = 1) -> None:
+        """Cancel the VM's back-off for this number of attempts, because an operator has made a new request."""
         self.retry_at.pop(name, None)
+        self.spare_attempts.pop(name, None)
+        if attempts > 1:
+            self.spare_attempts[name] = attempts - 1
+
+    def back_off(self, name: VmName, until: Instant) -> None:
+        """Delay the next move of a VM after a failed move, unless the VM has a spare attempt."""
+        if spare := self.spare_attempts.get(name):
+            self.retry_now(name, spare)
+        else:
+            self.retry_at[name] = until

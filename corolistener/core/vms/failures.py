@@ -79,6 +79,9 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.tried is not None and instance.tried != (row.generation, row.to):
         instance.tried, instance.stuck, instance.unmoved = None, "", instance.stuck
         s.instances.turn += 1
+    if instance.unmoved and (row.to or s.me not in s.replica.ledger.maintenance):  # the reason is stale
+        instance.unmoved = ""
+        s.instances.turn += 1
     if row.to and row.live and not instance.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
         instance.tried, instance.stuck = (row.generation, row.to), why
         s.instances.turn += 1

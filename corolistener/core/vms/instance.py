@@ -90,7 +90,7 @@ class Instance:
     - `tried`: the generation and the destination of the last attempted move.
     - `migrated`: True if the migration of that move has succeeded.
     - `expected`: True if this node has watched the instance arrive for the current move, without losing its lease.
-    - `stuck`: why the current move failed. `unmoved` keeps that reason after the master has ended the move.
+    - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
 

@@ -11,6 +11,7 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade
 from corolistener.core.protocol.requests import (
     FenceRequest,
+    FollowedRequest,
     ForgetRequest,
     MaintenanceRequest,
     MoveRequest,
@@ -37,7 +38,7 @@ from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dum
 from corolistener.wire.answers.status import Status, Table
 from corolistener.wire.answers.vms import Accepted, MayStart, Plan, Vms
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, node_in, yes_in
+from corolistener.wire.control.arguments import Frame, node_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import plan_frame, vms_frame
@@ -46,6 +47,9 @@ Progress = Callable[[Frame], None]
 MAY_S = 1.0
 """Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
 that allows the start may still be in flight."""
+WAIT_MOST_MS = 10**9
+WAITING_S = 1.0
+"""Seconds between two progress reports `waiting`. They show a waiting client that the daemon is alive."""
 NUMBERS = ("version", "node", "members")
 """The integer fields of a progress report. All other fields are strings, even if they look like numbers."""
 
@@ -121,19 +125,19 @@ class Operators:
 
     @verb("vm-start")
     async def _start(self, request: Request) -> Accepted:
-        """Start `vm`. Optional: `node`, and `force`: true to start it without the data that only its node has."""
+        """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has."""
         args = request.args
         node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
         return await self._order(request, StartRequest(requests.name_in(args), node, force))
 
     @verb("vm-stop")
     async def _stop(self, request: Request) -> Accepted:
-        """Shut `vm` down. Optional: `force`: true to stop it without a shutdown of the guest."""
+        """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
         return await self._order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
 
     @verb("vm-move")
     async def _move(self, request: Request) -> Accepted:
-        """Move `vm` to another node. Optional: the node `to`, and `live`: false to shut the VM down and start it there."""
+        """Move `vm` elsewhere. Optional: `wait_ms`, the node `to`, and `live`: false to restart the VM there."""
         args = request.args
         to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
         return await self._order(request, MoveRequest(requests.name_in(args), to, live))
@@ -170,7 +174,7 @@ class Operators:
 
     @verb("maintenance")
     async def _maintenance(self, request: Request) -> Accepted:
-        """Begin the maintenance of `node` if `on` is true, else end it. Optional: `drain`: true to move its VMs off."""
+        """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, and `drain`: true to move its VMs off."""
         args, on = request.args, yes_in(request.args, "on")
         return await self._order(request, MaintenanceRequest(node_in(args, "node"), on, on and yes_in(args, "drain", False)))
 
@@ -180,8 +184,18 @@ class Operators:
         return await self._order(request, FenceRequest(node_in(request.args, "node")))
 
     async def _order(self, request: Request, order: OperatorRequest) -> Accepted:
-        fields = await self._ask(lambda number: RequestMade(number, order, self._by(request)), request.progress)
-        return {"node": int(fields["node"]) if "node" in fields else None}
+        """Return the grant of a request or, with `wait_ms`, the result of its work (core/operators/results)."""
+        asked = partial(RequestMade, body=order, by=self._by(request))
+        if request.args.get("wait_ms") is None or not isinstance(order, FollowedRequest):
+            fields = await self._ask(asked, request.progress)
+            return {"node": int(fields["node"]) if "node" in fields else None}
+        asked = partial(asked, wait_ms=number_in(request.args, "wait_ms", 0, WAIT_MOST_MS))
+        reporting = asyncio.create_task(_report_waiting(request.progress))
+        try:
+            fields = await self._ask(asked, request.progress)
+        finally:
+            reporting.cancel()
+        return {"node": int(fields["node"]), "done": "pending" not in fields}
 
     # The ledger as a whole (core/operators/ledger_requests)
 
@@ -312,6 +326,12 @@ class Operators:
         fields: Frame = dict(answer.fields)
         fields["code"] = fields.pop("stage")
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
+
+
+async def _report_waiting(progress: Progress) -> None:
+    while True:
+        await asyncio.sleep(WAITING_S)
+        progress({"code": "waiting"})
 
 
 def _date() -> str:

@@ -188,7 +188,7 @@ class VmVerbs:
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
         `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain]`, `order n1 readmit n3`,
-        `order n1 fence n3`."""
+        `order n1 fence n3`. With `wait=60s`, the last answer is the result of the work."""
         node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
         requests: dict[str, Callable[[], OperatorRequest]] = {
             "move": lambda: MoveRequest(VmName(what), node, "cold" not in words),
@@ -203,7 +203,8 @@ class VmVerbs:
         verb = former.ORDERS.get(verb, verb)
         if verb not in requests:
             raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
-        self.vm_world.request(_node(name), requests[verb]())
+        wait_ms = next((span_ms(word.removeprefix("wait=")) for word in words if word.startswith("wait=")), None)
+        self.vm_world.request(_node(name), requests[verb](), wait_ms)
 
     def do_cold_start(self, *words: str) -> None:
         """Cut the power of all nodes and restore it: `cold-start n1 n2 n3+8000`, where n3 needs 8 s longer to boot. With

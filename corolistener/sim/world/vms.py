@@ -320,7 +320,7 @@ class VmWorld:
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
 
-    def request(self, at: NodeId, request: OperatorRequest) -> int:
+    def request(self, at: NodeId, request: OperatorRequest, wait_ms: int | None = None) -> int:
         """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
         `users.wanted`."""
         self.world.requests += 1
@@ -340,7 +340,7 @@ class VmWorld:
                 self.maintenance = (self.maintenance | {node}) if on else (self.maintenance - {node})
             case _:
                 pass
-        self._event(at, RequestMade(self.world.requests, request, "operator"))
+        self._event(at, RequestMade(self.world.requests, request, "operator", wait_ms))
         return self.world.requests
 
     def _event(self, at: NodeId, event: Event) -> None:

@@ -211,6 +211,7 @@ class Accepted(TypedDict):
     """The answer to a request about a VM or a node."""
 
     node: Annotated[int | None, "Id of the VM's node, or of its target node."]
+    done: NotRequired[Annotated[bool, "Only with `wait_ms`. True: the work is done. False: it continues after that time."]]
 
 
 class MayStart(TypedDict):

@@ -56,13 +56,16 @@ CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
 
 PROGRESS = {
+    "accepted": ("node",),
+    "waiting": (),
     "votes": ("node", "votes"),
     "leaving": (),
     "offered": ("version",),
     "stored": ("node", "members"),
     "not-stored": ("node", "members", "why"),
 }
-"""The progress codes of a configuration transaction, and their fields. `members`: how many members must store the file."""
+"""The progress codes and their fields. `accepted` and `waiting` are for requests with `wait_ms`. The other codes are for
+configuration transactions. `members`: how many members must store the file."""
 
 DIGITS_MOST = 30
 """Maximum number of digits in an integer. Python itself raises an exception for more than 4300 digits."""

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from released.trees import RELEASES, tree
 
-from lab.machine import CHECKOUT
+from lab.machine import CHECKOUT, SHARED
 from lab.node import Node
 from lab.stories import PATIENT, masters_in_log, noted, settled, status
 from lab.vm_stories import Vms, vms
@@ -71,6 +71,29 @@ def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int)
         one_ledger(made)
         assert made.witness.running_on("db") == [n2.name]
         assert not [line for node in made.cluster.nodes for code in ("bad-message", "vm-frozen") for line in noted(node, code)]
+
+
+@pytest.mark.long
+def test_requests_end_under_an_old_master_and_with_an_old_daemon(machine_can: None) -> None:
+    """The lab has no certificates, and only the second release can be told to migrate without them."""
+    with vms(fencing=PATIENT, release=built(SECOND)) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        switch(made, n2, None)
+        image = f"{SHARED}/web.img"
+        n3.run(["mv", image, f"{image}.away"])
+        failed = n2.cli("vm", "migrate", "web", "--to", "n1", check=False, timeout=300)
+        assert (failed.returncode, "was not moved from n3: " in failed.stderr, image in failed.stderr) == (
+            1,
+            True,
+            True,
+        )
+        n3.run(["mv", f"{image}.away", image])
+        assert n2.cli("drain", "n3", timeout=300).stdout.endswith("no VM runs there\n")
+        n1.release = None  # the command is new, and the daemon is not restarted yet
+        assert n1.cli("vm", "stop", "web", "--force", timeout=300).stdout.endswith("web is off\n")
+        assert n1.cli("vm", "start", "web", "--on", "n1", timeout=300).stdout.endswith("web runs on n1\n")
+        assert n1.cli("vm", "migrate", "web", "--to", "n2", timeout=300).stdout.endswith("web runs on n2\n")
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ import pytest
 
 from lab.cluster import plain_conf
 from lab.hypervisor import domain_xml
-from lab.machine import LabError, tell
+from lab.machine import SHARED, LabError, tell
 from lab.stories import noted, refused, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
@@ -111,6 +111,23 @@ def test_a_drain_without_room_tells_why_and_moves_nothing() -> None:
         wait_for(lambda: noted(n1, "vm-not-moved", vm="mail"), "the master says why")
         assert made.runs_on("mail", n3) is n3
         n1.cli("maintenance", "n3", "off")
+
+
+def test_a_drain_ends_with_libvirts_reason_and_the_next_one_does_not_repeat_it() -> None:
+    with vms(timers=CALM) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        image = f"{SHARED}/web.img"
+        n3.run(["mv", image, f"{image}.away"])  # the running VM keeps it open, but no target can open it
+        failed = n1.cli("drain", "n3", check=False, timeout=300)
+        assert (failed.returncode, failed.stderr.count("\n")) == (1, 1), failed.stderr
+        assert "1 VM is left on n3; web: it could not be moved: " in failed.stderr
+        assert "No such file or directory" in failed.stderr
+        n3.run(["mv", f"{image}.away", image])
+        done = n2.cli("drain", "n3", timeout=300)
+        assert done.stdout.endswith("n3 is in maintenance, and no VM runs there\n")
+        assert "No such file" not in done.stdout + done.stderr + n1.cli("vm", "list").stdout
+        made.runs_on("web", n1, n2)
 
 
 @pytest.mark.parametrize("where", ["before", "target-lost"])
