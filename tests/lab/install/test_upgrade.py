@@ -90,7 +90,7 @@ def test_requests_end_under_an_old_master_and_with_an_old_daemon(machine_can: No
         )
         n3.run(["mv", f"{image}.away", image])
         assert n2.cli("drain", "n3", timeout=300).stdout.endswith("no VM runs there\n")
-        n1.release = None  # the command is new, and the daemon is not restarted yet
+        # The lab always runs the commands of this version, and the daemon of n1 is still old.
         assert n1.cli("vm", "stop", "web", "--force", timeout=300).stdout.endswith("web is off\n")
         assert n1.cli("vm", "start", "web", "--on", "n1", timeout=300).stdout.endswith("web runs on n1\n")
         assert n1.cli("vm", "migrate", "web", "--to", "n2", timeout=300).stdout.endswith("web runs on n2\n")
