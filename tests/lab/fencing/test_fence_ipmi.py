@@ -2,12 +2,13 @@
 
 import shutil
 import signal
+import tomllib
 from collections.abc import Iterator
 
 import pytest
 
-from lab import bmc
-from lab.agents import agent
+from lab import bmc, manual
+from lab.agents import PASSWORD, agent
 from lab.node import Node
 from lab.stories import noted, status
 from lab.vm_stories import Vms, vms
@@ -52,6 +53,27 @@ def test_a_node_with_two_power_supplies_is_off_only_when_both_are(made: Vms) -> 
     n1.send("daemon", signal.SIGHUP)
     made.runs_on("web", n1, n2)
     assert (bmc.is_on(n1, B), n3.on, made.proofs(n3)) == (False, False, {"agent"})
+
+
+def test_the_agent_of_the_manual_switches_a_node_off(made: Vms) -> None:
+    """The table and the commands come from the page. The lab's nodes have no systemd, so a signal reloads the daemon."""
+    n1, n2, n3 = made.cluster.nodes
+    bmc.start(n1, n3, (623,))
+    (example,) = manual.settings(manual.section("fencing", "Set up a fence agent"))
+    (table,) = tomllib.loads(example.replace("192.0.2.103", "127.0.0.1").replace("secret", PASSWORD))["fencing"]["agent"]
+    table["options"]["cipher"] = 3  # as the page advises, because ipmi_sim does not answer ipmitool's probe
+    _, chmod, reload, test, check = manual.commands("fencing", "Set up a fence agent")
+    assert reload == "systemctl reload corolistener"
+    configure(made, n1, [3], table)
+    n1.run(chmod.split())
+    assert "node 3 is on" in n1.cli(*test.split()[1:]).stdout
+    assert (
+        "not every master can fence n3: add its [[fencing.agent]] on node 2" in n1.cli(*check.split()[1:], check=False).stdout
+    )
+    made.start("web", n3)
+    n3.cut()
+    made.runs_on("web", n1, n2)
+    assert made.proofs(n3) == {"agent"}
 
 
 def test_what_the_test_of_real_agents_finds(made: Vms) -> None:
