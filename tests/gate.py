@@ -14,6 +14,7 @@ STORIES = {
         "ability an_heir_that_cannot_write_is_passed_over",
     ],
     "cloud IP": ["world somebody_removes_the_address an_ipv6_cloud_ip"],
+    "watching": ["watched a_service_is_restarted_twice_and_then_moves one_of_two_ring_links_is_down"],
     "quorum": ["claims the_smaller_part_of_a_cold_start_does_nothing"],
     "service": ["service_bounds without_good_settings_the_daemon_lets_go_and_says_so"],
     "command line": ["cli list status check_on_healthy_nodes misuse"],

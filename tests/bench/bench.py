@@ -11,7 +11,7 @@ from pathlib import Path
 from lab.cluster import TUNED, LabError, Node, cannot
 from lab.node import daemon_argv
 
-from bench import clients, cost, database, history, install, place, planner, swarm, vms
+from bench import clients, cost, database, history, install, place, planner, repairs, swarm, vms
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
@@ -230,9 +230,11 @@ CLIENTS = "clients"
 """The part about ports and crowds of clients, which has a cluster of its own too."""
 DATABASE = "database"
 """The part with a cluster of its own, whose nodes run PostgreSQL."""
+REPAIRS = "repairs"
+"""The part with a cluster of its own, whose service and database are killed."""
 INSTALL = "install"
 """The part with whole Debian hosts."""
-NAMES = (*PARTS, VMS, INSTALL, CLIENTS, DATABASE, *NODELESS)
+NAMES = (*PARTS, VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, *NODELESS)
 IDLE_TIMERS = {"token": 1000}
 """The idle figures use the lab's ordinary timers, like a real cluster. All other parts use the tuned timers."""
 
@@ -250,7 +252,7 @@ def wants(names: Sequence[str], part: str) -> bool:
 
 def obstacle(names: Sequence[str]) -> str:
     """Return in one line why this machine cannot run the requested parts, or ''."""
-    nodes = bool(chosen(names)) or any(wants(names, part) for part in (VMS, INSTALL, CLIENTS, DATABASE))
+    nodes = bool(chosen(names)) or any(wants(names, part) for part in (VMS, INSTALL, CLIENTS, DATABASE, REPAIRS))
     return (cannot() if nodes else "") or (vms.cannot() if wants(names, VMS) else "")
 
 
@@ -280,6 +282,9 @@ def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -
     if wants(names, CLIENTS):
         place.quiet(wait_s, bench.progress)
         bench.figures += clients.figures(bench.rounds or 5, bench.quick, bench.progress)
+    if wants(names, REPAIRS):
+        place.quiet(wait_s, bench.progress)
+        bench.figures += repairs.figures(bench.rounds or (1 if bench.quick else repairs.ROUNDS), bench.progress)
     if wants(names, DATABASE):
         place.quiet(wait_s, bench.progress)
         bench.figures += database.figures(bench.rounds or (1 if bench.quick else database.ROUNDS), bench.progress)

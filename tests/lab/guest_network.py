@@ -10,7 +10,7 @@ from collections.abc import Callable
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import DropAddress, HoldAddress, Until
-from corolistener.core.protocol.events import AddressConflict, Event
+from corolistener.core.protocol.events import AddressConflict, Event, UplinksChanged
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.addresses.announce import AGAIN_MS
 from corolistener.effects.addresses.cloud import Addresses
@@ -81,6 +81,23 @@ async def story(effect: Addresses, seen: list[Event], cloud: CloudAddress, there
     await happens(f"{cloud.device}: dropped", lambda: cloud.ip not in ip("addr show"))
 
 
+async def uplinks(effect: Addresses, seen: list[Event]) -> None:
+    """The bond has no link monitoring, and a guest is on the bridge, so all devices above the cables keep their carrier."""
+
+    def lost() -> list[str]:
+        return [device for device, _ in [each for each in seen if isinstance(each, UplinksChanged)][-1].lost]
+
+    ip("link add vnet0 type veth peer name guest0", "link set vnet0 master vmbr8 up", "link set guest0 up")
+    effect.uplinks.configure("bond1.7", "")
+    effect.uplinks.look()
+    ip("link set port0 down", neighbour=True)
+    await happens("uplink: one cable is enough", lambda: "NO-CARRIER" in ip("link show eth0") and not lost())
+    ip("link set port1 down", neighbour=True)
+    await happens("uplink: lost with both cables", lambda: lost() == ["bond1", "bond1.7", "vmbr8"])
+    ip("link set port0 up", neighbour=True)
+    await happens("uplink: back", lambda: not lost())
+
+
 async def main() -> None:
     seen: list[Event] = []
     effect = Addresses(None, seen.append, ask_ms=1000)
@@ -88,6 +105,7 @@ async def main() -> None:
     for cloud, there in CASES:
         seen.clear()
         await story(effect, seen, cloud, there)
+    await uplinks(effect, seen)
     await effect.close()
 
 

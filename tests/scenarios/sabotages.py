@@ -43,6 +43,7 @@ from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
 from .sabotages_doubles import DOUBLES
+from .sabotages_duties import DUTIES
 from .sabotages_identity import IDENTITY
 from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
@@ -274,6 +275,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **VOTES,
     **sabotages_care.SABOTAGES,
     **SERVICE,
+    **DUTIES,
     **MESSAGES,
     **PROCESSES,
     **DOUBLES,

@@ -53,7 +53,8 @@ def _duty(duty: Duty, master: str, paused: bool) -> Line:
     text = f"on {master} {what}"
     text += f": {duty['why']}" if duty["why"] and state != "ok" else ""
     text += f" (recent failures: {failures})" if failures else ""
-    return Line("warning" if failures and level in ("ok", "note") else level, TOPICS.get(duty["duty"], duty["duty"]), text)
+    doubtful = level in ("ok", "note") and (failures or duty["why"])
+    return Line("warning" if doubtful else level, TOPICS.get(duty["duty"], duty["duty"]), text)
 
 
 def _uplink(uplink: LostUplink, node: str) -> Line:

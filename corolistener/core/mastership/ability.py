@@ -60,11 +60,12 @@ def forgive(s: MastershipScope) -> None:
 
 
 def clear(s: MastershipScope) -> None:
-    """Forget all failures of duties, because an operator reports that their cause is fixed."""
+    """Forget all failures of duties and retry at once, because an operator reports that their cause is fixed."""
     forgive(s)
     s.ability.handovers = 0
     for duty in s.duties.all():
         duty.watch.failures = 0
+        duty.retry_at = Instant(0) if duty.watch.failure else duty.retry_at
         duty.watch.check_anew()
 
 

@@ -32,13 +32,14 @@ class ProgressChecker(Rule):
     """Checks the deadlines of a working majority.
 
     - `locked`: for each node outside the majority, its daemon and the time from which that daemon can destroy instances.
+    - `retried_at`: the end of the longest back-off after the last fault of a duty.
     """
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
         self.health = records.health
         self.locked: dict[NodeId, tuple[object, int]] = {}
-        self.next_at = 0
+        self.next_at = self.retried_at = 0
 
     def look(self, able: dict[NodeId, State]) -> str | None:
         now = self.world.heap.now
@@ -59,10 +60,11 @@ class ProgressChecker(Rule):
         if any(each.machine.service for each in health.members.values()):
             return
         if any(each.machine.ailments.hinder or each.machine.ailments.died for each in health.members.values()):
+            self.retried_at = self.world.heap.now + self.world.options.timing.retry_most_ms
             return  # sim/checkers/duties has the deadlines of repairs
         times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
         if None not in times:
-            free_at = max([health.ready_at(), *filter(None, times)])
+            free_at = max([health.ready_at(), self.retried_at, *filter(None, times)])
             yield "the service is not started", max([free_at, *self._manager_free_at(free_at)])
 
     def _manager_free_at(self, free_at: int) -> Iterator[int]:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from random import Random
 
 from corolistener.core.protocol.events import Configured, RequestMade, RingLinksChanged
 from corolistener.core.protocol.requests import ServiceRequest
@@ -88,17 +89,20 @@ def restore(world: World, node: NodeId) -> None:
     ailments.dying.clear()
     if ailments.unplugged:
         world.observe(node, machine.ailments.uplinks())
-    if daemon is not None and daemon.pump.core.state.ability.gave_up:
+    if daemon is not None and (daemon.pump.core.state.ability.gave_up or daemon.config.serving.hook):
         daemon.do(lambda: daemon.pump.post(Configured(daemon.config, reloaded=True)))
 
 
-_INTERVAL = lambda dice, nodes: (dice.choice(("100ms", "700ms", "3000ms", "8000ms")),)  # noqa: E731
+def _interval(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    return (dice.choice(("100ms", "700ms", "3000ms", "8000ms")),)
+
+
 DUTY_FAULTS: dict[str, Fault] = {
     "service-dies": Fault(partial(_dies, "service"), 3),
     "database-dies": Fault(partial(_dies, "database"), 2),
     "database-hangs": Fault(partial(_dies, "hung"), 1),
-    "service-keeps-dying": Fault(partial(_keeps_dying, "service"), 3, LONG, _INTERVAL),
-    "database-keeps-dying": Fault(partial(_keeps_dying, "database"), 1, LONG, _INTERVAL),
+    "service-keeps-dying": Fault(partial(_keeps_dying, "service"), 3, LONG, _interval),
+    "database-keeps-dying": Fault(partial(_keeps_dying, "database"), 1, LONG, _interval),
     "service-cannot-start": Fault(partial(_set, "start_fails"), 2, LONG),
     "service-status-hangs": Fault(partial(_set, "status_hangs"), 1, LONG),
     "custom-hook": Fault(_custom_hook, 2, (), lambda dice, nodes: (dice.choice(("mute", "0ms", "8000ms", "25000ms")),)),

@@ -320,8 +320,8 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
     for node, machine in world.machines.items():
         machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()
-        service.restore(world, node)
         duties.restore(world, node)
+        service.restore(world, node)
         if world.vm_world is not None:
             world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
         if not machine.device:

@@ -11,5 +11,6 @@ def test_the_cloud_ip_on_bonds_and_vlans() -> None:
     if reason := guest.cannot():
         pytest.skip(f"no guest here: {reason}")
     told = guest.play("", module="lab.guest_network", drivers="bonding 8021q bridge veth")
-    assert told.lines == [f"{device}: {step}" for device in ("bond1", "bond1.7", "vmbr8") for step in STEPS], told.console
+    steps = [f"{device}: {step}" for device in ("bond1", "bond1.7", "vmbr8") for step in STEPS]
+    assert told.lines == [*steps, "uplink: one cable is enough", "uplink: lost with both cables", "uplink: back"], told.console
     assert told.ended, told

@@ -9,6 +9,7 @@ import pytest
 from lab.cluster import plain_conf
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED, LabError, tell
+from lab.membership.test_watched import cut_link_0, two_links
 from lab.stories import noted, refused, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
@@ -272,3 +273,13 @@ def test_thirty_vms_on_five_nodes_and_two_die_at_once() -> None:
         for name in names:
             made.runs_on(name, *nodes[:3], limit=180)
         assert made.proofs(nodes[3]) == made.proofs(nodes[4]) == {"agent"}
+
+
+def test_a_migration_uses_the_ring_link_that_works() -> None:
+    with vms(timers=CALM, conf=two_links) as made:
+        n1, n2, _ = made.cluster.nodes
+        made.start("web", n1)
+        cut_link_0(n2)
+        wait_for(lambda: noted(n1, "ring-link-down", node=2), "n1 knows that link 0 is down")
+        n1.cli("vm", "migrate", "web", "--to", "n2")
+        made.runs_on("web", n2)

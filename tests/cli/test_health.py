@@ -1,0 +1,61 @@
+"""`status`, `check` and `why master` on a slave show what fails on the master and in the network."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from daemon.simulated import Scene, simulated
+
+from corolistener.cli.common import health_text
+
+from .conftest import Type
+
+BEGIN = ("nodes 3", "vms", "boot", "settle", "vm create web needs=bridge:lan on n1", "settle")
+
+
+@pytest.fixture
+def scene(root: Path) -> Iterator[Scene]:
+    with simulated(str(root / "run"), *BEGIN, me=3) as scene:
+        yield scene
+
+
+def problems(scene: Scene) -> list[tuple[str, str]]:
+    """Return the level and topic of each finding that `check` makes about the health."""
+    status = scene.operators.status()
+    return [line[:2] for line in health_text.lines(status["health"], status["master"], {}) if line.level != "ok"]
+
+
+def test_a_service_that_is_down(typed: Type, scene: Scene) -> None:
+    scene.play("fault service-cannot-start n1", "fault service-dies n1", "advance 2s")
+    assert "service on n1 has FAILED: exit 1 (recent failures: 1)" in typed("status").out
+    assert "the service on n1 has FAILED: exit 1" in typed("why", "master").out
+    assert problems(scene) == [("error", "service")]
+    scene.play("fault-ends service-cannot-start n1", "advance 3s")
+    assert problems(scene) == [("warning", "service")]
+    assert typed("service", "clear").status == 0
+    scene.play("advance 1s")
+    assert problems(scene) == []
+
+
+def test_a_pause(typed: Type, scene: Scene) -> None:
+    assert typed("service", "pause").status == 0
+    scene.play("fault service-dies n1", "advance 3s")
+    assert "service on n1 is down" in typed("status").out
+    assert problems(scene) == [("warning", "service"), ("warning", "watching")]
+    assert typed("service", "resume").out.endswith("service and database are watched\n")
+    scene.play("advance 2s")
+    assert "service on n1 works" in typed("status").out
+
+
+def test_an_older_member_prevents_a_pause(typed: Type, scene: Scene) -> None:
+    scene.play("install 2 n2", "advance 5s")
+    assert "upgrade all nodes first" in typed("service", "pause").err
+
+
+def test_vms_without_an_uplink(typed: Type, scene: Scene) -> None:
+    scene.play("fault uplink-lost n1 lan", "fault uplink-lost n2 unused", "advance 1s")
+    assert "lan on n1 does not reach the network: no carrier; cut off: 1 VM (web)" in typed("status").out
+    assert problems(scene) == [("error", "uplink")]
+    assert typed("vm", "migrate", "web").status == 0
+    assert problems(scene) == [("warning", "uplink")]
+    assert "bridge lan" in typed("vm", "migrate", "web", "--to", "n1").err
