@@ -11,10 +11,11 @@ from corolistener.errors import ConfigError
 
 
 def arguments(parser: Parser) -> None:
-    """Add the argument [--after-stop]."""
+    """Add the arguments [--after-stop] and [--overdue DEADLINE]."""
     parser.add_argument(
         "--after-stop", action="store_true", help="for ExecStopPost=: do nothing if a new daemon process will take over"
     )
+    parser.add_argument("--overdue", type=int, metavar="DEADLINE", help="for the keeper: act even if a daemon is running")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -26,7 +27,7 @@ def run(args: argparse.Namespace) -> int:
         return 0
     from corolistener.daemon import let_go  # slow, so a restart must not import it
 
-    return let_go.run(args.config)
+    return let_go.run(args.config) if args.overdue is None else let_go.overdue(args.overdue)
 
 
 def _left(config: str | None) -> Held | None:

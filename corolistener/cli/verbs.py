@@ -52,6 +52,7 @@ VERBS = {
     "journal": "save the daemon's recent events and decisions for `replay`; list saved journals",
     "replay": "replay a saved journal and compare the decisions with the recorded ones",
     "simulate": "run a scenario or random faults in a simulated cluster, and show logs and actions",
+    "keeper": "run the process that ends the service if the daemon dies or hangs; systemd starts it",
     "let-go": "release the cloud IP, lock files and service after the daemon has stopped permanently",
     "prepare-restart": "keep the cloud IP, lock files and service during the next daemon restart",
 }

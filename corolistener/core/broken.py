@@ -1,7 +1,8 @@
 """After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety rule 10).
 
-A broken node feeds the watchdog while all VMs are confirmed suspended. It ignores all messages from members, because such a
-message may have caused the violation. If such a message reaches every node, all VMs are suspended and no node is reset.
+A broken node feeds the watchdog while all VMs are confirmed suspended and the service is gone. It ignores all messages from
+members, because such a message may have caused the violation. If such a message reaches every node, all VMs are suspended and
+no node is reset.
 
 A broken daemon leaves the group, so the daemons that remain in the group are not broken. This mode tracks those daemons,
 because they may start this node's VMs elsewhere.
@@ -91,6 +92,8 @@ class Broken:
     others: tuple[NodeId, ...] = ()
     since: Instant | None = None
     """The time since which the other daemons in the group have continuously formed a quorum."""
+    serving: bool = False
+    """True while the service may run here."""
     dropping: DropAddress | None = None
     """The action that removes the cloud IP; None if no cloud IP is configured."""
     releasing: dict[Ticket, Release] = field(default_factory=dict)
@@ -143,7 +146,7 @@ class Broken:
             elif worthless and name in self.placed:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self.quiet:
+        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self.quiet and not self.serving:
             self.feeding, self.feed_at = self.out.ticket(), Instant(now + self.heartbeat_ms)
             self.out.do(FeedWatchdog(self.feeding, None))
         self.deadline = self._deadline(now)
@@ -193,6 +196,8 @@ class Broken:
         if released is not None and outcome.result is not Result.DONE:
             self.again.append(released)
             self.again_at = Instant(now + RELEASE_AGAIN_MS)
+        elif isinstance(released, KillService):
+            self.serving = False
         name = next((name for name, each in self.held.items() if each.ticket == ticket), None)
         if name is None:
             return

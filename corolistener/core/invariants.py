@@ -9,7 +9,7 @@ from collections.abc import Callable
 from corolistener.core.fencing import eviction
 from corolistener.core.ledger import member_reports, replica, replication
 from corolistener.core.machine import Core
-from corolistener.core.mastership import mastership
+from corolistener.core.mastership import possible_holders
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.lifecycle import MODES, Mode
 from corolistener.core.model.rows import Placed
@@ -66,13 +66,14 @@ def _taking_means_acting(s: State, actions: list[Action], now: Instant) -> str |
 def _service_only_when_cleared(s: State, actions: list[Action], now: Instant) -> str | None:
     if not any(isinstance(action, StartService) for action in actions) or s.duties.service.failures:
         return None
-    others = {node: since for node, since in s.holders.possible.items() if node != s.me}
-    silent = s.holders.unattended
-    waiting = {
-        n: since for n, since in others.items() if since is None or n in silent or now < mastership.holder_deadline(s, n, since)
-    }
-    holders = {n: since for n, since in waiting.items() if since is None or not mastership.proven(s, n)}
+    holders = possible_holders.awaited(s, now)
     return f"service started while {holders} may serve" if holders else None
+
+
+def _duties_have_a_deadline(s: State, actions: list[Action], now: Instant) -> str | None:
+    if s.role.acting and s.keeper.deadline <= now:
+        return f"acting, the keeper's deadline is {s.keeper.deadline}, now {now}"
+    return None
 
 
 def _versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
@@ -148,6 +149,8 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             leased = action.until is not None and admission.may_run_vms(s, now) and not s.instances.held
             if not leased and not watchdog.suspended(s) and not watchdog.all_exempt(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
+            if watchdog.service_overruns(s, now):
+                return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None
 
 
@@ -178,6 +181,7 @@ CHECKS: dict[str, Check] = {
     **STANDING,
     "taking-means-acting": _taking_means_acting,
     "service-only-when-cleared": _service_only_when_cleared,
+    "duties-have-a-deadline": _duties_have_a_deadline,
     "versions-rise": _versions_rise,
     "runs-where-placed": _runs_where_placed,
     "changes-are-lawful": _changes_are_lawful,

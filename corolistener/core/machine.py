@@ -10,7 +10,7 @@ from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, address, health, mastership, service_limits
+from corolistener.core.mastership import ability, address, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
@@ -40,6 +40,8 @@ from corolistener.core.protocol.events import (
     HoldingsFound,
     HypervisorLost,
     InstanceChanged,
+    KeeperActed,
+    KeeperSeen,
     LeaveAsked,
     LedgerAsked,
     LedgerRecalled,
@@ -66,7 +68,7 @@ from corolistener.core.vms import abandonment, departure, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
-Watched = DutyChecked | UplinksChanged | RingLinksChanged
+Watched = DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed
 
 
 class Core(Questions):
@@ -109,6 +111,8 @@ class Core(Questions):
 
     def _beat(self, now: Instant) -> None:
         view_changes.beat(self.state, now)
+        if self.state.keeper.deadline:
+            keeper.renew(self.state, now)
         watchdog.feed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
@@ -147,6 +151,8 @@ class Core(Questions):
                 | DutyChecked()
                 | UplinksChanged()
                 | RingLinksChanged()
+                | KeeperSeen()
+                | KeeperActed()
             ):
                 self._told(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
@@ -216,6 +222,7 @@ class Core(Questions):
         match event:
             case HoldingsFound():
                 s.duties.adopt(event, s.out)
+                keeper.found(s, event)
             case Probed():
                 ability.probed(s, event, now)
             case CorosyncConfigVersion():
@@ -229,6 +236,8 @@ class Core(Questions):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
                 connectivity.surveyed(s, event)
+            case KeeperSeen() | KeeperActed():
+                keeper.heard(s, event, now)
             case DutyChecked():
                 health.checked(s, event, now)
             case UplinksChanged():
@@ -287,6 +296,7 @@ class Core(Questions):
             placed={name: row.vm.uuid for name, row in s.replica.ledger.placements.items()},
             held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
             feeding=s.watchdog.feeding,
+            serving=not s.duties.service_stopped,
             dropping=drop,
             releasing={each.ticket: each for each in releases},
         )

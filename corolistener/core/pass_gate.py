@@ -3,7 +3,7 @@
 from corolistener.core.ledger import adopted
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Rows
-from corolistener.core.protocol.actions import Action, FeedWatchdog, Multicast, Record
+from corolistener.core.protocol.actions import Action, FeedWatchdog, Multicast, Record, SetDeadline
 from corolistener.core.protocol.events import (
     Defined,
     DefinitionSeen,
@@ -60,7 +60,7 @@ def ends_there(action: Action) -> bool:
     """Return whether this action needs no follow-up pass, because all its results arrive as new events."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory)
-    return isinstance(action, Record | FeedWatchdog)
+    return isinstance(action, Record | FeedWatchdog | SetDeadline)
 
 
 def changes_nothing(s: State, event: Event) -> bool:

@@ -1,9 +1,7 @@
 """Lists the handlers for each fact that the membership package reports. The handlers run in the listed order.
 
-The membership package does not import these functions. Their order matters in only a few places:
-- Fencing runs before mastership. Fencing records when a lost node was last seen, and mastership needs that time to compute how
-  long the node may still hold its duties.
-- Replication closes the ledger before any other package reads the ledger.
+The membership package does not import these functions. Their order matters in one place: replication closes the ledger before
+any other package reads the ledger.
 """
 
 from collections.abc import Callable
@@ -16,7 +14,6 @@ from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import mastership, possible_holders
 from corolistener.core.membership.facts import (
     CorosyncGone,
-    DaemonAbsent,
     Fact,
     Facts,
     HelloDue,
@@ -44,7 +41,6 @@ Reaction = Callable[[State, Any, Instant], None]
 REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     RingLeft: (replication.ring_left,),
     CorosyncGone: (
-        possible_holders.corosync_gone,
         vm_requests.corosync_gone,
         replication.corosync_gone,
         coordinator.corosync_gone,
@@ -58,9 +54,8 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     ),
     VotesChanged: (replication.votes_changed,),
     QuorumLost: (change_requests.quorum_lost, coordinator.quorum_lost),
-    LeaseExpired: (reconciler.lease_expired, proofs.lease_expired),
+    LeaseExpired: (reconciler.lease_expired, proofs.lease_expired, possible_holders.lease_expired),
     NodesLost: (proofs.nodes_lost, possible_holders.nodes_lost, coordinator.nodes_lost),
-    DaemonAbsent: (possible_holders.daemon_absent,),
     NodeLeft: (proofs.farewell, possible_holders.released),
     ServiceReleased: (possible_holders.released,),
     Readmitted: (adoption.readmitted,),

@@ -9,7 +9,16 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, delegation, health, mastership, service_limits, standby
+from corolistener.core.mastership import (
+    ability,
+    delegation,
+    health,
+    keeper,
+    mastership,
+    possible_holders,
+    service_limits,
+    standby,
+)
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -47,12 +56,16 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     ability.proceed(s, now)
     mastership.act(s, now)
     watchdog.switch(s)  # before any duty or VM is started, because both wait for the watchdog
-    mastership.forget(s, now)
+    possible_holders.track(s, now)
+    proofs.count_absence(s, now)
+    keeper.renew(s, now)  # before any duty is taken
+    possible_holders.forget(s, now)
     delegation.proceed(s, now)
     health.proceed(s, now)  # before the duties are taken, so that a repair begins in this pass
     mastership.fulfil(s, now)
     health.report(s, now)
     ability.say(s)
+    keeper.renew(s, now)  # the service may have begun to stop
     standby.proceed(s, now)
     return (
         *mastership.deadline(s),
@@ -109,9 +122,8 @@ def _reminders(s: State, now: Instant) -> Deadlines:
 
 
 def _fencing(s: State, now: Instant) -> Deadlines:
-    """Track and fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
+    """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
-    proofs.count_absence(s, now)
     agents.proceed(s, now)
     return *agents.deadline(s), *proofs.deadline(s, now)
 

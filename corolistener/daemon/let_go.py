@@ -2,10 +2,11 @@
 
 systemd runs the command whenever the daemon exits (ExecStopPost=). The command does nothing if a new daemon process will take
 over (daemon/process/restart_job). The command needs no settings, because the daemon has recorded in a file what must be
-released (effects/service/held).
+released (effects/service/held). The keeper runs the command too, when the daemon has not renewed its deadline (effects/keeper).
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import select
@@ -26,7 +27,8 @@ from corolistener.daemon.process.clock import boot_id
 from corolistener.daemon.process.log import STDERR, for_journal, journal_reads
 from corolistener.daemon.ring.membership import GROUP
 from corolistener.effects.addresses.cloud import Addresses
-from corolistener.effects.service.held import NAME, Held, left
+from corolistener.effects.keeper import files
+from corolistener.effects.service.held import NAME, Held, decode, left
 from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.effects.service.service import Service
 from corolistener.errors import EffectError
@@ -58,6 +60,22 @@ def run(path: str | None) -> int:
     return 0 if let_go(directory) else 1
 
 
+def overdue(deadline: int) -> int:
+    """Run `let-go` for the keeper, which passes held.json on standard input. A daemon that hangs may hold the file's lock."""
+    try:
+        held = decode(sys.stdin.buffer.read(1 << 16))
+    except ValueError as error:
+        _say(f"--overdue is for the keeper, and needs {NAME} on standard input: {error}", logging.ERROR)
+        return 1
+    if files.read(held.run, files.DEADLINE) not in (None, deadline):
+        _say("the daemon is back, and manages the cloud IP, locks and service again")
+        return 0
+    if not asyncio.run(_everything(held, orderly=not held.kills)):
+        return 1
+    _tell_others()
+    return 0
+
+
 def let_go(directory: str) -> bool:
     """Release the cloud IP, locks and service that are recorded in the run directory `directory`. Notify the other nodes.
 
@@ -68,38 +86,45 @@ def let_go(directory: str) -> bool:
         return True
     gone = held.boot != boot_id() or asyncio.run(_everything(held))
     if gone:
+        with contextlib.suppress(OSError):  # the keeper would only repeat the release
+            files.write(directory, files.DEADLINE, 0)
         _tell_others()
         Path(directory, NAME).unlink(missing_ok=True)
     return gone
 
 
-async def _everything(held: Held) -> bool:
+async def _everything(held: Held, orderly: bool = True) -> bool:
     """Release the service, the locks and the cloud IP.
 
-    The timeout for stopping the service is the same as after the loss of a lease.
+    The timeout for stopping the service is the same as after the loss of a lease. Without `orderly`, it is killed at once.
     """
-    found = await asyncio.gather(_service(held), _locks(held), _address(held), return_exceptions=True)
+    found = await asyncio.gather(_service(held, orderly), _locks(held), _address(held), return_exceptions=True)
     for each in found:
         if isinstance(each, BaseException):
             _say(f"not released: {each}", logging.ERROR)
     return all(each is True for each in found)
 
 
-async def _service(held: Held) -> bool:
+async def _service(held: Held, orderly: bool) -> bool:
     service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database, held.facts)
     try:
-        outcome = Outcome(Result.TIMED_OUT, "did not finish in time")
-        try:
-            async with asyncio.timeout(held.orderly_ms / 1000):
-                outcome = await service.perform(StopService(NO_TICKET, Reason.LEAVING))
-        except (TimeoutError, EffectError) as error:
-            outcome = Outcome(Result.FAILED, str(error) or outcome.why)
-        if outcome.result is not Result.DONE:
-            _say(f"the service is killed: {outcome.why}", logging.WARNING)
-            outcome = await service.perform(KillService(NO_TICKET, Reason.LEAVING))
-        return _ended("service", outcome)
+        if orderly and await _stopped(service, held.orderly_ms):
+            return True
+        return _ended("service", await service.perform(KillService(NO_TICKET, Reason.LEAVING)))
     finally:
         await service.close()
+
+
+async def _stopped(service: Service, within_ms: int) -> bool:
+    try:
+        async with asyncio.timeout(within_ms / 1000):
+            outcome = await service.perform(StopService(NO_TICKET, Reason.LEAVING))
+    except (TimeoutError, EffectError) as error:
+        outcome = Outcome(Result.FAILED, str(error) or "did not finish in time")
+    if outcome.result is Result.DONE:
+        return _ended("service", outcome)
+    _say(f"the service is killed: {outcome.why}", logging.WARNING)
+    return False
 
 
 async def _locks(held: Held) -> bool:

@@ -180,6 +180,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "surveying": _survey(node),
         "watching": conf_edits.watch(node),
         "reminding": _remind(node),
+        "keeping": node.keeper.watch(),
         "probing": node.probes.run(),
         "echoing": node.addresses.uplinks.run(),
         "linking": RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe).watch(),
@@ -330,6 +331,7 @@ class _Shell:
     async def _end(self) -> None:
         """Leave the cluster gracefully. If the daemon is being restarted, exit without leaving: the next process takes over."""
         if self._operators.prepared.is_set() or await asyncio.to_thread(restart_job):
+            await self._node.cover_restart()
             self.kept = True
             self._node.left.set()
         elif self._node.pump.broken is not None:

@@ -7,6 +7,7 @@ from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Message
+from corolistener.ids import Instant
 
 Finish = Callable[[Outcome], None]
 Cancel = Callable[[], None]
@@ -36,10 +37,12 @@ class Ring(Protocol):
 
 
 class Teller(Protocol):
-    """Receives log entries, answers to operators, and the signal that the process may exit."""
+    """Receives log entries, answers to operators, the keeper's deadline, and the signal that the process may exit."""
 
     def note(self, note: Note) -> None: ...
 
     def answer(self, answer: Answer) -> None: ...
+
+    def set_deadline(self, at: Instant) -> None: ...
 
     def leave(self) -> None: ...

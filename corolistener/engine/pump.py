@@ -12,7 +12,7 @@ from dataclasses import replace
 from corolistener.core.invariants import check
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Config
-from corolistener.core.protocol.actions import Action, Answer, Leave, Multicast, TicketedAction
+from corolistener.core.protocol.actions import Action, Answer, Leave, Multicast, SetDeadline, TicketedAction
 from corolistener.core.protocol.events import Event, Finished, Outcome, Result, SendingLost, TimePassed
 from corolistener.core.protocol.lanes import LaneKind, lane_kind, lane_of
 from corolistener.core.protocol.log_codes import Note, NoteCode
@@ -201,6 +201,8 @@ class Pump:
                 self._say(message, now)
             case Answer():
                 self.teller.answer(action)
+            case SetDeadline(at):
+                self.teller.set_deadline(at)
             case Leave():
                 self.teller.leave()
             case _:

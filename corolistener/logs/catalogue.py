@@ -561,6 +561,17 @@ CATALOGUE: dict[str, Entry] = {
         "Stop the second program that has joined the group `corolistener` on that node.",
         fields=("node", "pid", "daemon"),
     ),
+    "keeper-acted": Entry(
+        WARNING,
+        "The daemon did not renew the deadline of the service in time, so the keeper released the master's duties.",
+        "Find out why the daemon was stalled or could not stop the service. The keeper's output is in systemd's journal.",
+    ),
+    "keeper-missing": Entry(
+        ERROR,
+        "No keeper would end the service if the daemon failed, so this node cannot be master.",
+        "See `journalctl -u corolistener-keeper`, and make sure that the run directory is writable.",
+        fields=("why",),
+    ),
     "service-killed": Entry(
         WARNING,
         "The service did not stop within the timeout, so all its processes are killed.",
@@ -581,11 +592,11 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "service-stopped": Entry(INFO, "The service has stopped."),
     "service-waits": Entry(
-        INFO, "The service is not started yet, because the former master may still be running it.", fields=("former", "ms")
+        INFO, "The service is not started yet, because another node may still be running it.", fields=("former", "ms")
     ),
     "service-waits-for-proof": Entry(
         WARNING,
-        "The service is not started until there is proof that it has stopped on the former master, whose daemon is down.",
+        "The service is not started until there is proof that it has stopped on a node that may have been master.",
         "Start the daemon on that node, or make sure that the node is off and run `corolistener fence --confirm NODE`.",
         fields=("former", "minutes"),
     ),

@@ -178,6 +178,9 @@ def idle(bench: Bench, scene: Scene) -> None:
     bench.add("idle daemon, three nodes: proportional memory", "MB", [each["Pss"] for each in memory], IDLE_NOTE, median=45)
     bench.add("idle daemon, three nodes: resident memory", "MB", [each["Rss"] for each in memory], IDLE_NOTE)
     bench.add(f"idle daemon, three nodes: CPU over {seconds:g} s", "% of a core", shares, "", median=0.3)
+    every = [each for node in scene.cluster.nodes for each in node.processes()]
+    keepers = [cost.rollup(each.pid)["Rss"] for each in every if "corolistener.effects.keeper" in " ".join(each.argv)]
+    bench.add("idle keeper: resident memory", "MB", keepers, "", median=10)
 
 
 def planned(bench: Bench) -> None:

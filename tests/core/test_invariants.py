@@ -52,7 +52,7 @@ def acting(*rows: Placed) -> Core:
     s.quorum.ring, s.quorum.quorate, s.lease.ends = RING, True, Instant(5000)
     s.replica.version, s.replica.open, s.replica.committed = VERSION, True, 7
     s.replica.ledger.take(Rows(placed=rows))
-    s.instances.known = True
+    s.instances.known, s.keeper.deadline = True, Instant(6000)
     return core
 
 
@@ -110,12 +110,18 @@ def test_only_who_acts_takes_and_not_too_late(idle: bool) -> None:
 
 def test_the_service_waits_for_former_masters() -> None:
     core, start = acting(), StartService(T, UNTIL, (), Reason.ELECTED)
-    core.state.holders.possible = {ME: None, GONE: NOW}
+    core.state.holders.possible, core.state.holders.sole = {ME, GONE}, False
     assert said(core, start) == "service-only-when-cleared"
     core.state.duties.service.failures = 1
     assert said(core, start) == "", "only the first start attempt is checked"
-    core.state.duties.service.failures, core.state.holders.possible = 0, {OTHER: None}
+    core.state.duties.service.failures, core.state.holders.possible = 0, {OTHER}
     assert said(core, start) == "service-only-when-cleared"
+
+
+def test_a_master_acts_only_under_a_deadline() -> None:
+    core = acting()
+    core.state.keeper.deadline = Instant(0)
+    assert said(core, StartService(T, UNTIL, (), Reason.ELECTED)) == "duties-have-a-deadline"
 
 
 def test_an_older_file_is_not_installed() -> None:

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from test_invariants import GONE, ME, NOW, OTHER, ROW, A, acting
+from test_invariants import ME, NOW, OTHER, ROW, A, acting
 from test_service_limits import hello
 
-from corolistener.core.mastership import address, mastership, possible_holders, standby
+from corolistener.core.mastership import address, mastership, standby
 from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.membership import view_changes
 from corolistener.core.membership.facts import ViewFormed
@@ -14,7 +14,6 @@ from corolistener.core.membership.formation import form
 from corolistener.core.membership.lease import Sent
 from corolistener.core.model.config import CloudAddress, NodeEntry, Serving, Timing, VmConfig
 from corolistener.core.model.reports import VmState
-from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.actions import AnnounceAddress, Multicast, StopService
 from corolistener.core.protocol.events import AddressConflict, Outcome, Result
 from corolistener.core.protocol.log_codes import Note, NoteCode
@@ -133,20 +132,6 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
     s.role.acting, s.duties.database.had, s.duties.service.had = False, True, False
     mastership.fulfil(s, NOW)
     assert does(s, StopService) is promotes
-
-
-@pytest.mark.parametrize(
-    ("mine", "theirs", "since"), [(Epoch(4, 0), Epoch(4, 0), 100), (Epoch(4, 0), Epoch(6, 0), NOW), (Epoch(), Epoch(), NOW)]
-)
-def test_a_node_that_missed_views_restarts_the_wait_for_a_former_master(mine: Epoch, theirs: Epoch, since: int) -> None:
-    """The former master may have renewed its lease in a view that this node did not see (safety rule 4)."""
-    s = acting().state
-    s.standing.epoch, s.holders.possible = mine, {GONE: Instant(100)}
-    formed = form({ME: hello(mine), OTHER: replace(hello(theirs), claims=(GONE,))}, s.group.ring)
-    possible_holders.view_formed(s, ViewFormed(formed), NOW)
-    vacated = since + s.config.timing.holder_deadline_ms
-    assert not mastership.holder_excluded(s, GONE, Instant(vacated - 1))
-    assert mastership.holder_excluded(s, GONE, Instant(vacated))
 
 
 @pytest.mark.parametrize("hypervisor", [True, False])

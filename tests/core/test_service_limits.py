@@ -4,19 +4,16 @@ from dataclasses import replace
 
 from test_invariants import acting
 
-from corolistener.core import reactions
-from corolistener.core.mastership import ability, mastership, possible_holders, service_limits
+from corolistener.core.mastership import ability, mastership, service_limits
 from corolistener.core.mastership.election import Candidate, elect, has_replica
-from corolistener.core.membership import view_changes
-from corolistener.core.membership.facts import ServiceReleased, ViewFormed
-from corolistener.core.membership.formation import NOWHERE, form
+from corolistener.core.membership.formation import NOWHERE
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry, Timing
 from corolistener.core.model.rows import Known, Rows
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.actions import KillService, Multicast, StopService
 from corolistener.core.protocol.events import Probed
-from corolistener.core.protocol.messages import Able, Absent, Hello
+from corolistener.core.protocol.messages import Able, Hello
 from corolistener.ids import Instant, NodeId
 
 TIMING, FILE = Timing(), ConfigId(1, "a")
@@ -75,32 +72,6 @@ def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> N
     mastership.fulfil(s, Instant(2_500))
     assert [type(each) for each in s.out.take() if isinstance(each, StopService | KillService)] == [KillService]
     assert s.duties.service.hard
-
-
-def test_time_proves_nothing_about_a_node_that_was_lost_without_its_daemon() -> None:
-    s = acting().state
-    s.holders.possible[N2] = Instant(0)
-    assert mastership.holder_excluded(s, N2, Instant(1 << 40))
-    s.holders.unattended.add(N2)
-    assert not mastership.holder_excluded(s, N2, Instant(1 << 40))
-    possible_holders.released(s, ServiceReleased(N2), Instant(0))
-    assert N2 not in s.holders.unattended
-
-
-def test_who_is_declared_absent_in_a_round_is_unattended_if_it_may_be_serving() -> None:
-    """A node is declared absent after the Hellos were sent. Forming the view from those Hellos must not
-    undo the declaration."""
-    s = acting().state
-    s.group.open, s.holders.possible = True, {N2: None}
-    for node in (N2, N3):
-        reactions.take(s, view_changes.absent_delivered(s, Absent(s.group.ring, node)), Instant(0))
-    formed = form({N1: replace(hello(), claims=(N2,))}, s.group.ring)
-    possible_holders.view_formed(s, ViewFormed(formed), Instant(0))
-    assert s.holders.unattended == {N2}, "the third node is not a possible holder of the service"
-    assert not s.holders.absent
-    again = form({N1: hello(), N2: replace(hello(), holding=True)}, s.group.ring)
-    possible_holders.view_formed(s, ViewFormed(again), Instant(0))
-    assert not s.holders.unattended, "the node's daemon has sent a Hello"
 
 
 def hello(epoch: Epoch = NOWHERE) -> Hello:

@@ -165,10 +165,10 @@ def nodes_of(*numbers: int) -> tuple[NodeId, ...]:
     return tuple(map(NodeId, numbers))
 
 
-def test_who_holds_vouches_like_who_remembers() -> None:
+def test_a_service_that_a_hook_reports_is_no_memory() -> None:
     fresh = replace(BASE, epoch=Epoch())
     assert form(hellos(n1=fresh, n2=fresh, n3=fresh), RING).remembering == nodes()
-    assert form(hellos(n1=replace(fresh, holding=True), n2=fresh), RING).remembering == nodes(1, 3)
+    assert form(hellos(n1=replace(fresh, holding=True), n2=fresh), RING).remembering == nodes(3)
 
 
 def test_a_database_that_one_knows_of_is_everybodys() -> None:

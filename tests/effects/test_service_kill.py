@@ -162,14 +162,6 @@ def test_the_status_after_a_kill_does_not_wait_for_the_hook_of_the_database(tmp_
     assert asyncio.run(story()).result is Result.DONE
 
 
-def test_the_next_daemon_knows_of_a_start_until_a_stop_has_succeeded(tmp_path: Path) -> None:
-    script = "[ $1 != stop ]"
-    assert not effect(tmp_path, script).started()
-    for action, started in ((START, True), (STOP, True), (KILL, False)):
-        asyncio.run(effect(tmp_path, script).perform(action))
-        assert effect(tmp_path, script).started() is started
-
-
 def test_a_process_that_reuses_the_pid_is_not_killed(tmp_path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={processes.MARK: str(tmp_path)}) as cat:
         os.write(cat.stdin.fileno(), b"x")

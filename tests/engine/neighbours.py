@@ -78,5 +78,8 @@ class Listener:
     def answer(self, answer: Answer) -> None:
         self.answers.append(answer)
 
+    def set_deadline(self, at: int) -> None:
+        pass
+
     def leave(self) -> None:
         self.left = True

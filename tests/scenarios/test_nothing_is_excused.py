@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from corolistener.core.broken import Broken
-from corolistener.core.mastership import mastership
+from corolistener.core.mastership import mastership, possible_holders
 from corolistener.core.mastership.duties import Duty
 from corolistener.core.recovery import relocation
 from corolistener.core.vms import reconciler
@@ -59,16 +59,16 @@ def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytes
 
 
 def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
-    """This is a known gap (safety rule 4), and no checker excuses it."""
+    """The other nodes assume that a kill works (safety rule 4), and no checker excuses its failure."""
     with pytest.raises(Violated, match="the service runs on two nodes"):
-        tell("hang n1 service-stop; fault kills-fail n1 99; cut n1; advance 20s")
+        tell("hang n1 service-stop; fault kills-fail n1 9999; cut n1; advance 20s")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("where", "name", "instead", "finding"),
     [
-        (mastership, "holder_excluded", lambda *_: False, "the service is not started"),
+        (possible_holders, "stopped_at", lambda *_: None, "the service is not started"),
         (relocation, "_relocate", lambda *_: {}, r"v\d is not started"),
     ],
     ids=["service", "vm"],

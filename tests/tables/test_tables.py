@@ -72,7 +72,7 @@ def _state(row: Row) -> State:
     votes = {NodeId(n): 1 for n in (1, 2, 3)}
     s.quorum = Quorum(ring, row["quorum"] != "lost", 2, votes, exclusive=row["quorum"] != "both")
     s.lease.ends = Instant(NOW + 1) if row["lease"] == "yes" else Instant(NOW)
-    s.holders.possible = {"-": {}, "here": {NodeId(2): None}, "gone": {NodeId(2): Instant(0)}}[row["former"]]
+    s.holders.possible = set() if row["former"] == "-" else {NodeId(2) if row["former"] == "here" else NodeId(4)}
     s.role.acting = row["before"] == "yes"
     return s
 

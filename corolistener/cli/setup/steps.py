@@ -35,6 +35,7 @@ from corolistener.wire.answers.status import Status
 
 PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",
+    "conf/corolistener-keeper.service": "systemd/system/corolistener-keeper.service",
     "conf/corosync.service.d/corolistener.conf": "systemd/system/corosync.service.d/corolistener.conf",
     "conf/logrotate": "logrotate.d/corolistener",
     "conf/tmpfiles.conf": "tmpfiles.d/corolistener.conf",

@@ -30,17 +30,22 @@ def awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
 
 
 def count_absence(s: FencingScope, now: Instant) -> None:
-    """Record when each absent node with VMs became unreachable. Only a member of the primary view can know that time."""
+    """Record when each absent node became unreachable. Only a member of the primary view can know that time."""
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
             s.fencing.returned(node)
     if s.quorate and s.group.settled and s.me in s.group.peers and not s.standing.lease_expired:
-        for node in (*out_of_sight(s), *s.fencing.requested, *s.holders.unattended):
+        for node in (*out_of_sight(s), *s.fencing.requested, *_outside(s)):
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
             start_grace.wait(
                 s, sorted({*awaiting_recovery(s), *(n for n in s.holders.unattended if not presence.here(s, n))}), now
             )
+
+
+def _outside(s: FencingScope) -> list[NodeId]:
+    """Return the nodes outside the view that are listed or may run the service."""
+    return [node for node in (*(entry.id for entry in s.in_force.nodes), *s.holders.possible) if not s.group.includes(node)]
 
 
 # -- proofs

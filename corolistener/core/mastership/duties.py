@@ -187,9 +187,9 @@ class Duties:
         self.service_lock.had = self.service_lock.found = Lock.SERVICE in found.locks
         self.relocated_lock.had = self.relocated_lock.found = Lock.RELOCATED in found.locks
         # A missing lock does not show that the service has stopped: a node without a lease releases the lock first. The hook
-        # may also report a partly stopped service as stopped.
-        self.service.found = found.service or (found.started and not self.service_lock.had)
-        self.service.had = True if self.service.found else None if self.service_lock.had else False
+        # may also report a half-stopped service as stopped. Only the deadline lasts until a stop has succeeded.
+        self.service.found = found.service
+        self.service.had = True if self.service.found else None if self.service_lock.had or found.deadline else False
         self.database.established = self.service.established = self.service_lock.had and self.relocated_lock.had
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)
@@ -209,6 +209,11 @@ class Duties:
     @property
     def nothing_held(self) -> bool:
         return all(duty.had is False and duty.ticket is None for duty in self.visible())
+
+    @property
+    def service_stopped(self) -> bool:
+        """True if the service and the primary database are confirmed stopped."""
+        return self.service.had is False and self.database.had is False
 
     @property
     def service_fails(self) -> bool:

@@ -10,6 +10,8 @@ from corolistener.core.mastership import (
     duty_actions,
     election,
     health,
+    keeper,
+    possible_holders,
     service_limits,
     standby,
 )
@@ -17,7 +19,6 @@ from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.mastership.election import Candidate
 from corolistener.core.mastership.role import Elected
 from corolistener.core.mastership.scope import MastershipScope
-from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model.config import CloudAddress, NodeEntry
 from corolistener.core.model.levels import UNABLE_SINCE, WATCHING_SINCE
@@ -90,7 +91,7 @@ def choose(s: MastershipScope) -> Facts:
         yield MasterChanged()
         standing = candidates(s)
     if s.elected.master is not None:
-        s.holders.possible[s.elected.master] = None
+        s.holders.possible.add(s.elected.master)
     if s.quorate:
         # Cluster startup ends only when a master can act. Being elected is not enough: the only daemon in a quorate ring is
         # elected, but cannot act until a quorum of daemons is present.
@@ -129,53 +130,17 @@ def here(s: MastershipScope) -> bool:
     """Return whether another reachable node may be running the service.
 
     If two partitions can both have quorum, unreachable nodes count too."""
-    return any(since is None or not s.quorum.exclusive for node, since in s.holders.possible.items() if node != s.me)
-
-
-def holder_excluded(s: MastershipScope, node: NodeId, now: Instant) -> bool:
-    """Return whether an unreachable node has certainly stopped the service, according to a proof or an expired timeout."""
-    since = s.holders.possible[node]
-    if since is None:
-        return False
-    return proven(s, node) or (
-        s.quorum.exclusive and node not in s.holders.unattended and now >= holder_deadline(s, node, since)
-    )
-
-
-def holder_deadline(s: MastershipScope, node: NodeId, since: Instant) -> Instant:
-    """Return the time by which a node that has been unreachable since `since` must have stopped the service.
-
-    Two timeouts are compared: this node's setting and the value that the unreachable node announced. The longer timeout
-    applies.
-    """
-    known, wait_ms = s.replica.ledger.known.get(node), s.config.timing.holder_deadline_ms
-    return Instant(since + (wait_ms if known is None else max(wait_ms, known.lease_ms + service_limits.may_last_ms(known))))
-
-
-def waits(s: MastershipScope) -> list[Instant]:
-    """Return the deadlines by which former masters must have stopped the service, and the times of the next log reminders."""
-    out = {node: since for node, since in s.holders.possible.items() if since is not None and node != s.me}
-    remind_ms = proofs.REMIND_MS
-    at = [Instant(out[n] + ((s.pace.last_step - out[n]) // remind_ms + 1) * remind_ms) for n in s.holders.unattended & set(out)]
-    if s.quorum.exclusive:
-        at += [holder_deadline(s, node, since) for node, since in out.items() if node not in s.holders.unattended]
-    return at
-
-
-def proven(s: MastershipScope, node: NodeId) -> bool:
-    """Return whether a committed proof shows that a lost node runs nothing any more."""
-    kept = s.replica.ledger.proven(node) is not None and not presence.here(s, node)
-    return kept and replication.committed(s) >= s.replica.version.index
+    return any(s.group.includes(node) or not s.quorum.exclusive for node in s.holders.possible if node != s.me)
 
 
 def no_other_holder(s: MastershipScope, now: Instant) -> bool:
-    """Return whether no former master can still run the service."""
-    return all(holder_excluded(s, node, now) for node in s.holders.possible if node != s.me)
+    """Return whether no other node can still run the service."""
+    return not possible_holders.awaited(s, now)
 
 
 def may_act(s: MastershipScope, now: Instant) -> bool:
-    """Return whether this node may act as master: it is elected, and has quorum and a lease. Before the node starts to act, the
-    view must also be settled, and no other reachable node may still be running the service.
+    """Return whether this node may act as master: it is elected, and has quorum, a lease and a keeper. Before the node starts
+    to act, the view must also be settled, and no other reachable node may still be running the service.
     """
     return (
         s.mode in (Mode.ADOPTING, Mode.RUNNING)
@@ -183,6 +148,7 @@ def may_act(s: MastershipScope, now: Instant) -> bool:
         and s.me in s.group.peers
         and s.quorum.quorate
         and s.lease.valid(now)
+        and keeper.allows(s)
         and (s.role.acting or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not here(s)))
     )
 
@@ -192,6 +158,7 @@ def act(s: MastershipScope, now: Instant) -> None:
     acting = may_act(s, now)
     if s.mode is Mode.ADOPTING and (acting or _decided(s, now)):
         s.mode = Mode.RUNNING
+    s.holders.sole = s.holders.sole and (acting or s.mode is Mode.ADOPTING)
     if acting == s.role.acting:
         return
     s.role.acting = acting
@@ -233,7 +200,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
-    clear, addressed = no_other_holder(s, now), s.config.cloud is not None
+    clear, addressed = s.role.acting and no_other_holder(s, now), s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.maybe:
         s.duties.service.doubt()  # stop the service even if it never started: that also stops the primary database
     planned = _hands_over(s, now)
@@ -262,21 +229,21 @@ def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, 
 
 
 def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
-    """Log the former masters that delay the start of the service.
+    """Log the nodes that delay the start of the service.
 
     The log entry gives the full length of the wait in ms. If only a fencing proof can end the wait, the entry gives
     the minutes waited so far instead.
     """
-    others = [node for node in sorted(s.holders.possible) if node != s.me]
+    others = possible_holders.awaited(s, now) if waits else []
     silent = [node for node in others if node in s.holders.unattended]
     if not waits:
         s.out.told.pop("waits", None)
     elif silent:
-        since = min(s.holders.possible[node] or now for node in silent)
+        since = min(s.fencing.gone.get(node, now) for node in silent)
         minutes = max(0, now - since) // proofs.REMIND_MS
         s.tell("waits", NoteCode.SERVICE_WAITS_FOR_PROOF, former=",".join(map(str, silent)), minutes=minutes)
     else:
-        left_ms = max(holder_deadline(s, node, now) - now for node in others)
+        left_ms = max(possible_holders.wait_ms(s, node) for node in others)
         s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
@@ -372,13 +339,6 @@ def _leave(s: MastershipScope, now: Instant) -> None:
         s.out.do(Multicast(Farewell()))
 
 
-def forget(s: MastershipScope, now: Instant) -> None:
-    """Remove the nodes that can no longer run the service from `holders`. Only a member of the primary view may decide that."""
-    if s.quorate and s.standing.epoch == s.group.epoch:
-        for node in [node for node in s.holders.possible if node != s.me and holder_excluded(s, node, now)]:
-            del s.holders.possible[node]
-
-
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of a duty's action. Return False if a newer action has superseded that action."""
     for duty in s.duties.all():
@@ -392,4 +352,5 @@ def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
 def deadline(s: MastershipScope) -> list[Instant | None]:
     """Return the deadlines of mastership: the timeout of mode ADOPTING, duty retries, and the waits for former masters."""
     retries = [duty.deadline(duty.toward) for duty in s.duties.all()]
-    return [s.adopt_until if s.mode is Mode.ADOPTING else None, *retries, *(waits(s) if s.role.acting else ())]
+    waits = possible_holders.deadlines(s) if s.role.acting else ()
+    return [s.adopt_until if s.mode is Mode.ADOPTING else None, *retries, *waits]

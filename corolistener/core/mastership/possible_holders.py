@@ -1,112 +1,142 @@
-"""Tracks the possible holders: all nodes, reachable or not, that may still be running the service."""
+"""Decides when no other node can run the service (safety rule 4).
 
+A member reports whether it holds the service. Every listed node outside the view must have said farewell, be fenced, or have
+been out for `lease + grace` while this node had a lease, because its keeper has then ended the service. That needs no memory of
+who was master. The members remember the possible holders only for the cases in which a timeout is not enough: a database, two
+nodes, and a release without a keeper.
+"""
+
+from corolistener.core.fencing import proofs
+from corolistener.core.ledger import replication
+from corolistener.core.mastership import service_limits
 from corolistener.core.mastership.scope import MastershipScope
-from corolistener.core.membership.facts import (
-    CorosyncGone,
-    DaemonAbsent,
-    NodeLeft,
-    NodesLost,
-    PrimaryViewJoined,
-    ServiceReleased,
-    ViewFormed,
-)
-from corolistener.core.membership.formation import Formed
-from corolistener.core.model.view import Epoch
+from corolistener.core.membership import presence
+from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, PrimaryViewJoined, ServiceReleased, ViewFormed
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.ids import Instant, NodeId
+
+FINAL = (ProofKind.AGENT, ProofKind.FAREWELL)
+"""The proofs that also end the wait for a service that cannot be killed."""
+
+
+def awaited(s: MastershipScope, now: Instant) -> list[NodeId]:
+    """Return the other nodes that may still run the service, sorted."""
+    return sorted(node for node in _suspects(s) if (at := stopped_at(s, node)) is None or now < at)
+
+
+def _suspects(s: MastershipScope) -> set[NodeId]:
+    holders = s.holders
+    if holders.sole:  # no node outside the view can have started the service, because it would wait for this node
+        return {node for node in holders.possible if s.group.includes(node)} - {s.me}
+    outside = {entry.id for entry in s.in_force.nodes} - s.group.peers.keys() - holders.left
+    return (holders.possible | outside) - {s.me}
+
+
+def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
+    """Return the time from which a node certainly does not run the service; None if that needs a report or a proof."""
+    if s.group.includes(node):
+        return None
+    known, proof, since = proofs.announced(s, node), _proof(s, node), s.fencing.gone.get(node)
+    if proof is not None and (proof in FINAL or not known.stop_ms):
+        return Instant(0)
+    needs_proof = node in s.holders.unattended or (node in s.holders.possible and not s.quorum.exclusive)
+    if since is None or s.holders.leased_since is None or (needs_proof and proof is None):
+        return None
+    since = max(since, s.holders.leased_since)
+    if node in s.holders.keeperless:  # only a restarted daemon stops the service there
+        since = max(since, s.fencing.grace_until.get(node, since))
+    reset_ms = known.watchdog_ms + s.config.timing.margin_ms if needs_proof and proof is ProofKind.WATCHDOG else 0
+    return Instant(since + wait_ms(s, node) + reset_ms)
+
+
+def wait_ms(s: MastershipScope, node: NodeId) -> int:
+    """Return how long the service may run on a lost node: by this node's settings or that node's, whichever is longer."""
+    known = proofs.announced(s, node)
+    return max(s.config.timing.holder_deadline_ms, known.lease_ms + service_limits.may_last_ms(known))
+
+
+def _proof(s: MastershipScope, node: NodeId) -> ProofKind | None:
+    """Return the kind of the committed proof that a lost node runs nothing, or None."""
+    proof = s.replica.ledger.proven(node)
+    valid = proof is not None and not presence.here(s, node) and replication.committed(s) >= s.replica.version.index
+    return proof.kind if proof is not None and valid else None
+
+
+def track(s: MastershipScope, now: Instant) -> None:
+    """Record the start of the lease, and for which possible holders the master needs a proof.
+
+    With a database, these are all that are outside the view, because clients may still be writing to the old primary. Without
+    a keeper, nothing stops the service on a node that is in the ring without a daemon.
+    """
+    holders, group = s.holders, s.group
+    if holders.leased_since is None and s.lease.valid(now):
+        holders.leased_since = now
+    outside = {node for node in holders.possible if node != s.me and not group.includes(node)}
+    if s.config.serving.promotes:
+        holders.unattended = outside
+        return
+    older = outside & holders.keeperless
+    new = {node for node in older - holders.unattended - group.down if node in group.ring_nodes and not presence.here(s, node)}
+    holders.unattended = (holders.unattended & older) | new
+    s.out.hello = s.out.hello or bool(new)  # a member that has restarted does not know which release that node runs
+
+
+def forget(s: MastershipScope, now: Instant) -> None:
+    """Drop the possible holders that no longer run the service. Only a member of the primary view may decide that."""
+    holders = s.holders
+    if s.quorate and s.standing.epoch == s.group.epoch:
+        holders.possible -= {n for n in holders.possible if n != s.me and (at := stopped_at(s, n)) is not None and now >= at}
+        holders.unattended &= holders.possible
+    if s.role.acting and not holders.sole:
+        holders.sole = not awaited(s, now)
+
+
+def deadlines(s: MastershipScope) -> list[Instant | None]:
+    """Return when the wait for each node ends. core/fencing/proofs schedules the reminders."""
+    return [stopped_at(s, node) for node in _suspects(s)]
 
 
 def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
-    """Start the timeout after which lost nodes are assumed to have stopped the service.
-
-    If a node's daemon may be restarting, this timeout starts only after the restart timeout has expired.
-    """
-    for node in fact.nodes:
-        if node in s.holders.possible:
-            s.holders.possible[node] = max(now, s.fencing.grace_until.get(node, now))
-        if node == s.elected.master:
-            s.holders.former = node
-    _need_proofs(s)
-
-
-def daemon_absent(s: MastershipScope, fact: DaemonAbsent, now: Instant) -> None:
-    """Require a proof that an absent node has stopped the service, if the node may have been running it.
-
-    A timeout is not enough: the node is in the ring, but has no daemon that could stop the service (`unattended`).
-    """
-    if s.holders.possible.get(fact.node, now) is None:
-        s.holders.unattended.add(fact.node)
-    if s.group.open:
-        s.holders.absent.add(fact.node)
-
-
-def _need_proofs(s: MastershipScope) -> None:
-    """If the cluster has a database, require a proof that the service has stopped on each unreachable node that may run it.
-
-    A new primary database is promoted only after a proof that the old primary has stopped. A timeout is not enough, because
-    clients may still be writing to the old primary.
-    """
-    if s.config.serving.promotes:
-        s.holders.unattended |= {node for node, since in s.holders.possible.items() if since is not None and node != s.me}
+    if s.elected.master in fact.nodes:
+        s.holders.former = s.elected.master
 
 
 def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
-    """Remove a node from the possible holders, because it no longer runs the service."""
-    s.holders.unattended.discard(fact.node)
-    if s.holders.possible.pop(fact.node, 0) != 0:
+    """Record that a node no longer runs the service."""
+    if fact.node in s.holders.possible:
         s.holders.former = fact.node
+    s.holders.possible.discard(fact.node)
+    if isinstance(fact, NodeLeft) or fact.node not in s.group.peers:
+        s.holders.left.add(fact.node)
 
 
-def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
-    """Mark all possible holders as unreachable and start their timeouts, because no node can be reached without corosync."""
-    s.holders.possible = {node: now if since is None else since for node, since in s.holders.possible.items()}
+def lease_expired(s: MastershipScope, fact: LeaseExpired, now: Instant) -> None:
+    """Restart all waits: the other nodes may form a view without this node."""
+    s.holders.leased_since = None
+    s.holders.left.clear()
 
 
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
-    """Update the list of nodes that may still run the service (possible holders) from the new view.
-
-    If such a node has no daemon that could stop the service, it is added to `unattended`: the master then waits for a proof,
-    not for a timeout. This happens in two cases:
-    - The node was declared absent.
-    - The node ran the service before, and is now in the ring without its daemon.
-    """
-    formed = fact.formed
-    known = {node for node, since in s.holders.possible.items() if since is not None} - s.holders.doubted
-    s.holders.possible = _possible_holders(s, formed, now)
-    alone = set(s.group.ring_nodes) - set(s.group.here) - set(s.group.pending)
-    silent = (s.holders.absent | s.holders.unattended) - set(formed.peers)
-    s.holders.unattended = set(formed.unattended) | (((known & alone) | silent) & set(s.holders.possible))
-    uninformed = (formed.peers.keys() - formed.remembering) | formed.left_behind
-    if uninformed and (known & alone & s.holders.possible.keys()) - formed.unattended:
-        s.out.hello = True  # these members missed the earlier views, and one of them may be master: tell them
-    s.holders.absent.clear()
-    s.holders.doubted &= set(s.holders.possible)
-    s.holders.remembering = formed.remembering
-    _need_proofs(s)
-
-
-def _possible_holders(s: MastershipScope, formed: Formed, now: Instant) -> dict[NodeId, Instant | None]:
-    """Return, for each node that may still run the service, the time at which the node became unreachable.
-
-    A reachable node maps to None. If this node did not observe the loss, the time is `now`.
-    """
-    saw = s.me not in formed.left_behind and s.standing.epoch != Epoch()
-    holders: dict[NodeId, Instant | None] = {}
-    for node in sorted(formed.holders):
-        known = s.holders.possible.get(node) if saw else None
-        holders[node] = None if node in formed.peers or node in s.group.pending else known if known is not None else now
-    return holders
+    """Take the possible holders from the Hellos of the members."""
+    formed, holders = fact.formed, s.holders
+    holders.possible, holders.remembering = set(formed.holders), formed.remembering
+    if (holders.unattended & holders.keeperless & formed.holders) - formed.unattended - formed.peers.keys():
+        s.out.hello = True  # see `track`: this node's Hello was sent too early
+    holders.unattended |= formed.unattended
+    holders.left -= formed.holders | formed.peers.keys()
+    if s.me in formed.left_behind:
+        holders.left.clear()
+        holders.sole = False
+    older = {node for node, peer in formed.peers.items() if peer.protocol < KEEPER_SINCE}
+    unknown = formed.holders if older else formed.unattended
+    holders.keeperless = ((holders.keeperless | unknown) - formed.peers.keys()) | older
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
-    """Assume that any missing node may still run the service, unless the members that remember earlier views form a quorum.
+    """Count every missing node as a possible holder, unless the members that remember earlier views form a quorum.
 
-    Without a quorum of such members, a missing node may have run the service in a view that no member knows about. If this node
-    is already the acting master, it makes no such assumption.
+    Without such a quorum, a missing node may have run the service in a view that no member knows about.
     """
-    present = set(s.group.present)
-    if not s.role.acting and not s.quorum.trusts(s.holders.remembering & present):
-        for entry in s.in_force.nodes:
-            if entry.id not in present and entry.id not in s.group.pending:
-                s.holders.doubted |= {entry.id} - set(s.holders.possible)
-                s.holders.possible[entry.id] = now
-        _need_proofs(s)
+    if not s.role.acting and not s.holders.sole and not s.quorum.trusts(s.holders.remembering & set(s.group.present)):
+        s.holders.possible |= {entry.id for entry in s.in_force.nodes if not s.group.includes(entry.id)} - s.holders.left

@@ -30,24 +30,30 @@ class Elected:
 class Holders:
     """Possible holders: nodes where the service may still run (core/mastership/possible_holders)."""
 
-    possible: dict[NodeId, Instant | None] = field(default_factory=dict)
-    """For each node that may still run the service: when it became unreachable; None if it is reachable."""
+    possible: set[NodeId] = field(default_factory=set)
+    """The members that hold duties or are elected, and the nodes outside the view that may have held duties."""
     unattended: set[NodeId] = field(default_factory=set)
-    """The nodes that may still run the service and for which the master needs a proof, because a timeout is not enough. These
-    nodes have no daemon that could stop the service, or had no daemon when they were lost. With a database, the set includes
-    all unreachable possible holders.
-    """
-    absent: set[NodeId] = field(default_factory=set)
-    """The nodes that were declared absent during the current view formation. If such a node may still run the service, it is
-    added to `unattended` when the view is formed. The master then waits for a proof that the node runs nothing.
-    """
-    doubted: set[NodeId] = field(default_factory=set)
-    """Nodes that are assumed to run the service only as a precaution. The members have no reliable record of where the service
-    ran.
-    """
+    """The possible holders outside the view for which the master needs a proof, because a timeout is not enough."""
+    keeperless: set[NodeId] = field(default_factory=set)
+    """The nodes that may run a release without a keeper."""
+    left: set[NodeId] = field(default_factory=set)
+    """The nodes outside the view that have reported, during this node's lease, that they hold nothing."""
+    leased_since: Instant | None = None
+    """The time since which this node has had a lease without a gap."""
+    sole: bool = False
+    """True if this master has had the right to run the service, and has renewed its deadline in time ever since."""
     former: NodeId | None = None
     """The last node that is known to have run the service."""
     remembering: frozenset[NodeId] = frozenset()
+    """The members that were in a primary view before the current view."""
+
+
+@dataclass(slots=True)
+class Keeper:
+    """The keeper's deadline (0 if there is no deadline), and why no keeper would enforce it (core/mastership/keeper)."""
+
+    deadline: Instant = Instant(0)
+    problem: str = ""
 
 
 @dataclass(slots=True)

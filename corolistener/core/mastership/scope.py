@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.mastership.duties import Duties
-from corolistener.core.mastership.role import Ability, Delegation, Elected, Holders, Role, Standby
+from corolistener.core.mastership.role import Ability, Delegation, Elected, Holders, Keeper, Role, Standby
 from corolistener.core.vms.scope import VmsScope
 
 
@@ -13,6 +13,7 @@ class MastershipScope(VmsScope):
 
     elected: Elected
     holders: Holders = field(default_factory=Holders)
+    keeper: Keeper = field(default_factory=Keeper)
     role: Role
     duties: Duties = field(default_factory=Duties)
     standby: Standby = field(default_factory=Standby)

@@ -53,13 +53,6 @@ class NodesLost:
 
 
 @dataclass(frozen=True, slots=True)
-class DaemonAbsent:
-    """A node was declared absent, because its daemon is silent or did not return."""
-
-    node: NodeId
-
-
-@dataclass(frozen=True, slots=True)
 class NodeLeft:
     """A node has left gracefully."""
 
@@ -110,7 +103,6 @@ Fact = (
     | QuorumLost
     | LeaseExpired
     | NodesLost
-    | DaemonAbsent
     | NodeLeft
     | ServiceReleased
     | Readmitted

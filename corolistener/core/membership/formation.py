@@ -130,7 +130,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
         unattended=unattended,
         pending=pending - set(hellos),
         master=first.master or None,
-        remembering=frozenset(n for n, hello in hellos.items() if hello.epoch != Epoch() or hello.holding),
+        remembering=frozenset(n for n, hello in hellos.items() if hello.epoch != NOWHERE),
         left_behind=behind,
         starting=all(hello.epoch == NOWHERE or hello.starting for hello in hellos.values()),
         first=first.first,
@@ -162,7 +162,7 @@ def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: fro
 
 
 def _possible_holders(hellos: dict[NodeId, Hello], current: list[NodeId]) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
-    """Return two sets: the nodes that may still run the service, and those of them that have no daemon to stop it."""
+    """Return two sets: the nodes that may still run the service, and those of them for which a proof is needed."""
     # Ignore the `claims` (nodes that may run the service) from nodes with an older epoch. They can name a node that is already
     # known to have stopped the service, and no member could prove that stop again.
     told = hellos.values() if hellos[current[0]].epoch == NOWHERE else [hellos[node] for node in current]

@@ -110,6 +110,10 @@ class Group:
             self._files = {node: self.peers[node].file for node in self.present}
         return self._files
 
+    def includes(self, node: NodeId) -> bool:
+        """Return whether a node is in the view, or its daemon is restarting."""
+        return node in self.peers or node in self.pending
+
     def heard(self, sender: NodeId, now: Instant) -> None:
         """Record that a message from this member was delivered."""
         if sender in self.seen:

@@ -83,16 +83,18 @@ class HoldersInput(Protocol):
     """The nodes that may still run the service."""
 
     @property
-    def possible(self) -> Mapping[NodeId, Instant | None]: ...
+    def possible(self) -> Set[NodeId]: ...
     @property
     def unattended(self) -> Set[NodeId]: ...
 
 
 class RoleInput(Protocol):
-    """Whether this node acts as master, and the deadline for its graceful leave."""
+    """Whether this node acts as master, and the deadlines for its graceful leave and for the stop of its service."""
 
     @property
     def acting(self) -> bool: ...
+    @property
+    def kill_at(self) -> Instant | None: ...
     @property
     def farewell_at(self) -> Instant | None: ...
 
@@ -102,6 +104,8 @@ class DutiesInput(Protocol):
 
     @property
     def nothing_held(self) -> bool: ...
+    @property
+    def service_stopped(self) -> bool: ...
     @property
     def service_fails(self) -> bool: ...
     @property

@@ -6,7 +6,6 @@ from dataclasses import replace
 from corolistener.core.membership import admission, cluster_identity
 from corolistener.core.membership.facts import (
     CorosyncGone,
-    DaemonAbsent,
     Facts,
     HelloDue,
     LeaseExpired,
@@ -168,7 +167,6 @@ def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
     if message.ring != s.group.ring:
         return
     s.out.note(NoteCode.ABSENT, node=message.node)
-    yield DaemonAbsent(message.node)
     if s.group.declared_absent(message.node):
         yield from tell_lost(s, (message.node,))
     if message.node == s.me:
@@ -258,7 +256,7 @@ def _belong(s: MembershipScope) -> Facts:
     if not s.standing.primary_joined:
         s.standing.primary_joined = True
         yield PrimaryViewJoined()
-    if s.quorum.exclusive or not any(since is not None for node, since in s.holders.possible.items() if node != s.me):
+    if s.quorum.exclusive or all(map(s.group.includes, s.holders.possible)):
         s.standing.epoch = s.group.epoch
         s.standing.held_resources = s.standing.held_resources and s.group.peers[s.me].disallowed
 

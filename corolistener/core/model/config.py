@@ -89,6 +89,7 @@ class Serving:
     - `told`: True if the service is told on which node each VM is.
     - `hook`, `database_hook`: the path of a custom hook, or '' for the shipped hook. `hook` is None if there is no service.
     - `max_restarts`: how many failures of a duty the master repairs before it hands over.
+    - `restart_ms`: how much longer the service must outlive the lease, because the daemon is about to restart; usually 0.
     """
 
     stop_ms: int = 60_000
@@ -99,11 +100,12 @@ class Serving:
     hook: str | None = ""
     database_hook: str = ""
     max_restarts: int = 2
+    restart_ms: int = 0
 
     @property
     def announced_ms(self) -> int:
-        """How long (ms) after the end of this node's lease the service may still be stopping; 0 if `grace_ms` is enough."""
-        return 0 if self.killable else self.stop_ms
+        """How long (ms) after the end of this node's lease the service may still run; 0 if `grace_ms` is enough."""
+        return self.restart_ms + (0 if self.killable else self.stop_ms)
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,3 +22,5 @@ PAUSED_SINCE = 3
 """The first level at which the target of a live migration resumes the VM (core/vms/arrivals)."""
 WATCHING_SINCE = 3
 """The first level that knows `ServiceRequest`, and whose election keeps an unable master if all members are unable."""
+KEEPER_SINCE = 3
+"""The first level at which a keeper ends the service of a dead or hung daemon (core/mastership/keeper)."""

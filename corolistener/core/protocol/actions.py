@@ -333,10 +333,20 @@ class KillNode:
 
 @dataclass(frozen=True, slots=True)
 class FeedWatchdog:
-    """Feed the watchdog. `until` is None if all VMs are confirmed suspended: then no lease is needed. Lane `watchdog`."""
+    """Feed the watchdog. `until` is None if no VM depends on the lease. Lane `watchdog`."""
 
     ticket: Ticket
     until: Until | None
+
+
+@dataclass(frozen=True, slots=True)
+class SetDeadline:
+    """Tell the keeper when it must end the service and release the other duties; 0 if this node holds none.
+
+    It has no lane: the deadline is written at once, before any later action begins.
+    """
+
+    at: Instant
 
 
 @dataclass(frozen=True, slots=True)
@@ -479,4 +489,4 @@ TicketedAction = (
     | DisarmWatchdog
     | SwitchWatchdog
 )
-Action = TicketedAction | Multicast | Answer | Leave | Note
+Action = TicketedAction | SetDeadline | Multicast | Answer | Leave | Note

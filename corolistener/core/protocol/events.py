@@ -12,7 +12,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest
-from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
 class Departure(Enum):
@@ -147,8 +147,20 @@ class HoldingsFound:
     address: bool = False
     locks: tuple[Lock, ...] = ()
     service: bool = False
-    started: bool = False
-    """True if a daemon started the service and has not finished stopping it. `service` is the state that the hook reports."""
+    deadline: Instant | None = None
+    """The keeper's deadline. 0 if the duties were released, by that daemon or after it. None if no daemon has written one."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeeperSeen:
+    """Reports why no keeper would enforce the deadline of the service; '' if a keeper works again."""
+
+    problem: str
+
+
+@dataclass(frozen=True, slots=True)
+class KeeperActed:
+    """The deadline has passed, and the keeper has released some or all duties."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -433,6 +445,8 @@ Event = (
     | Speaking
     | Finished
     | HoldingsFound
+    | KeeperSeen
+    | KeeperActed
     | Probed
     | DutyChecked
     | UplinksChanged

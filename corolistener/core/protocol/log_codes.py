@@ -68,6 +68,8 @@ class NoteCode(Enum):
     LOCK_RELEASED = "lock-released"
     SERVICE_STARTED = "service-started"
     SERVICE_STOPPED = "service-stopped"
+    KEEPER_ACTED = "keeper-acted"
+    KEEPER_MISSING = "keeper-missing"
     SERVICE_KILLED = "service-killed"
     DATABASE_TAKEN = "database-taken"
     DATABASE_FOLLOWS = "database-follows"

@@ -36,8 +36,7 @@ class Hello:
     - `agreed`, `nodes`: the id and the nodelist of the corosync.conf in force.
     - `database`, `hypervisor`: True if the sender is configured with a database or a hypervisor, respectively.
     - `claims`: the nodes that may still run the service.
-    - `unattended`: the nodes in `claims` that were lost with no daemon running. A timeout does not prove that their service
-      ended.
+    - `unattended`: the nodes in `claims` for which a timeout does not prove that their service has ended.
     - `pending`: the nodes whose daemon is restarting.
     - `master`, `view`: the master that the sender follows, and the nodes of the sender's current view.
     - `first`: the first master after the cluster started; 0 if the master has changed since then.

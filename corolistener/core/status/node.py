@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from corolistener.core.fencing import agents, proofs, start_grace
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.mastership import address, differences, election, mastership
+from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.mastership.differences import Difference
 from corolistener.core.membership import cluster_identity
 from corolistener.core.membership.links import broken_pairs
@@ -161,9 +161,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         nodes=_nodes(s),
         duties=tuple((duty.name.value, duty.had) for duty in s.duties.all()),
         rewriting=s.transaction.stage.value,
-        waits_for=()
-        if not s.role.acting or mastership.no_other_holder(s, now)
-        else tuple(sorted(n for n in s.holders.possible if n != s.me)),
+        waits_for=tuple(possible_holders.awaited(s, now)) if s.role.acting else (),
         bad_messages=sum(s.bad.values()),
         ledger=_ledger(s),
         owed=tuple(_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *agents.resisting(s)})),

@@ -14,13 +14,13 @@ from corolistener.ids import Instant, Ticket
 
 
 def feed(s: VmsScope, now: Instant) -> None:
-    """Feed the watchdog only if this node has a lease and is admitted, or if all VMs are confirmed suspended."""
+    """Feed the watchdog only if this node has a lease and is admitted, or if its VMs and its service are confirmed stopped."""
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
     leased = admission.may_run_vms(s, now) and (not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
-    if until is None and not suspended(s) and not all_exempt(s, now):
+    if service_overruns(s, now) or (until is None and not suspended(s) and not all_exempt(s, now)):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
         if now >= s.watchdog.starving + s.config.timing.grace_ms:
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)
@@ -29,6 +29,16 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.out.told.pop("starving", None)
     s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
     s.out.do(FeedWatchdog(s.watchdog.feeding, until))
+
+
+def service_overruns(s: VmsScope, now: Instant) -> bool:
+    """Return True if the service may run here without a lease.
+
+    A service that cannot be killed gets the time for its stop, because a reset would only interrupt that stop. The other nodes
+    wait for that time too.
+    """
+    stopping = not s.config.serving.killable and s.role.kill_at is not None and now < s.role.kill_at
+    return not s.lease.valid(now) and not s.duties.service_stopped and not stopping
 
 
 def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -57,7 +67,8 @@ def switch(s: VmsScope) -> None:
         return
     if dog.switching is not None or dog.disarming:
         return
-    if _relied_on(s) if dog.resting else s.mode is Mode.RUNNING and s.instances.known and not _relied_on(s):
+    known = s.instances.known or not s.config.vms.hypervisor
+    if _relied_on(s) if dog.resting else s.mode is Mode.RUNNING and known and not _relied_on(s):
         dog.waking, dog.resting, dog.switching = dog.resting, True, s.out.ticket(Owner.WATCHDOG)
         s.out.do(SwitchWatchdog(dog.switching, dog.waking))
 

@@ -29,6 +29,7 @@ from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
 from corolistener.effects.fencing.watchdog import Device
+from corolistener.effects.keeper.link import Keeper
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.ledger.store import Memory
 from corolistener.effects.peer.links import Links
@@ -43,7 +44,7 @@ from corolistener.engine.lanes import DEADLINES_MS
 from corolistener.engine.pump import Pump, escaped
 from corolistener.engine.transport import Heard
 from corolistener.errors import ConfigError, EffectError, InvariantViolation
-from corolistener.ids import NodeId, VmName
+from corolistener.ids import Instant, NodeId, VmName
 from corolistener.settings.schema import Settings
 
 UNKNOWN_TIMERS = Timers(token=3650, consensus=4380, device=0)
@@ -95,24 +96,17 @@ class Node:
         self.config_file.asking = self.asking
         self.memory = Memory(settings.paths.state, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
-        self.probes = Probes(self._needs(), self.observe, self.service.problems)
+        self.keeper = Keeper(settings.paths.run, self.observe)
+        self._restart_ms = 0
+        self.probes = Probes(self._needs(), self.observe, self._problems)
         self.claim = Claim(settings.paths.run)
         self.unusable = ""
         """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
         self.incarnation = secrets.token_hex(8)
         self.config = self._config(me, cluster)
-        lanes: dict[LaneKind, Perform] = {
-            "address": self.addresses.perform,
-            "lock": self.locks.perform,
-            "service": self.service.perform,
-            "config": self.config_file.perform,
-            "store": self.vms.storing(self.memory.perform),
-            "corosync": self.membership.perform,
-            **self.vms.lanes(),
-        }
         self.pump = Pump(
             self.config,
-            {name: AsyncEffect(perform, self._kick, log) for name, perform in lanes.items()},
+            {name: AsyncEffect(perform, self._kick, log) for name, perform in self._lanes().items()},
             self.membership,
             self,
             self._deadlines_ms(),
@@ -121,12 +115,24 @@ class Node:
         self.checks = Checks(self.service, self.core.to_check, self.observe)
         log.nodes = lambda: self.core.files().own.nodes
 
+    def _lanes(self) -> dict[LaneKind, Perform]:
+        return {
+            "address": self.addresses.perform,
+            "lock": self.locks.perform,
+            "service": self.keeper.guarding(self.service.perform),
+            "config": self.config_file.perform,
+            "store": self.vms.storing(self.memory.perform),
+            "corosync": self.membership.perform,
+            **self.vms.lanes(),
+        }
+
     async def open(self) -> None:
         """Open the effects, and give the core the stored ledger and the duties that the previous daemon process left behind.
 
         Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
         ledger, because a node must not start with an unreadable ledger.
         """
+        deadline = self.keeper.open()
         recalled = await self.memory.recall()
         await self.addresses.open()
         await self.locks.open()
@@ -136,7 +142,7 @@ class Node:
             address=self.settings.address is not None and await self.addresses.present(self.settings.address),
             locks=await self.locks.found(),
             service=runs,
-            started=self.service.started(),
+            deadline=deadline,
         )
         told = await self.vms.open()  # last, because it arms the watchdog
         self._claim()
@@ -153,6 +159,17 @@ class Node:
         self.checks.every_s = self.settings.service.check_interval_s
         self.addresses.uplinks.configure(*((cloud.device, self.settings.cloud.probe or "") if cloud is not None else ("", "")))
         self.addresses.uplinks.look()
+
+    def _problems(self) -> tuple[str, ...]:
+        return (*filter(None, [self.keeper.problem]), *self.service.problems())
+
+    async def cover_restart(self) -> None:
+        """Before a planned restart, get a deadline that lasts for restart_ms. The other nodes must first agree to wait."""
+        timing = self.config.timing
+        if self.keeper.due_by(now() + timing.restart_ms + timing.heartbeat_ms):
+            self._restart_ms = timing.restart_ms + timing.grace_ms
+            self._configure(self.core.files().own)
+            await self.keeper.prolonged(now() + self._restart_ms)
 
     def asking(self) -> Pull:
         """Return the parameters with which this node asks the other nodes for their corosync.conf."""
@@ -182,11 +199,12 @@ class Node:
             database=settings.database.facts(),
             facts=settings.facts(),
             corosync_conf=settings.cluster.corosync_conf,
-            orderly_ms=self.config.timing.orderly_ms,
+            orderly_ms=self.config.timing.orderly_ms if settings.service.killable else int(settings.service.timeout_s * 1000),
             address=cloud.ip if cloud is not None else "",
             prefix=cloud.prefix if cloud is not None else 0,
             device=cloud.device if cloud is not None else "",
             invocation=os.environ.get("INVOCATION_ID", ""),
+            kills=self.service.kills() if settings.service.killable else (),
         )
         try:
             self.claim.write(held)
@@ -200,16 +218,14 @@ class Node:
         """Return whether the service is running. During a restart, wait for the hooks only for a part of restart_ms.
 
         Hooks have ordinary priority, so they are slow on a busy host. Without their answer, the core relies on the service lock
-        and on `Service.started`, which the previous daemon process has left.
+        and on the keeper's deadline, which the previous daemon process has left.
         """
         self._status = asyncio.create_task(self._service_runs())
         limit_s = self.settings.fencing.restart_ms / 1000 * STATUS_SHARE if left(self.settings.paths.run) is not None else 0
         if not (await asyncio.wait([self._status], timeout=limit_s or None))[0]:
             self.log.say("service-status-unknown", why=f"no answer within {limit_s:.1f} s, and the other nodes are waiting")
             return False
-        if runs := self._status.result():
-            self.service.adopted()
-        return runs
+        return self._status.result()
 
     async def _service_runs(self) -> bool:
         """Return whether the service is running on this node.
@@ -237,6 +253,7 @@ class Node:
         await self.vms.close()
         await self.memory.close()
         self.probes.close()
+        self.keeper.close()
 
     def _moment(self) -> Moment:
         return Moment(time.time(), now(), self.core.ring)
@@ -356,6 +373,9 @@ class Node:
     def answer(self, answer: Answer) -> None:
         self.answered(answer)
 
+    def set_deadline(self, at: Instant) -> None:
+        self.keeper.set(at)
+
     def leave(self) -> None:
         self.left.set()
 
@@ -374,7 +394,7 @@ class Node:
             database=settings.replicated,
             vms=self.vms.config(),
             relied_on=relied_on(settings, self._vms),
-            serving=settings.serving(self._vms),
+            serving=replace(settings.serving(self._vms), restart_ms=self._restart_ms),
             pid=os.getpid(),
         )
 

@@ -1,7 +1,7 @@
 """Creates the effects that a node needs for VMs: hypervisor, definitions, fence agents and watchdog.
 
-Without `[vms] uri` there is no hypervisor, libvirt's library is not loaded, and the watchdog is never armed. The fence agents
-are always set up, because a master without VMs must fence nodes that have VMs.
+Without `[vms] uri` there is no hypervisor, libvirt's library is not loaded, and only a database needs the watchdog. The fence
+agents are always set up, because a master without VMs must fence nodes that have VMs.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -76,7 +76,7 @@ class VmEffects:
         self.definitions = Definitions(self._state / "definitions")
         self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
         self.watchdog = Watchdog(
-            Mode(settings.fencing.watchdog) if settings.vms.uri else Mode.OFF,
+            Mode(settings.fencing.watchdog) if settings.vms.uri or settings.database.directory is not None else Mode.OFF,
             device,
             settings.fencing.watchdog_timeout_ms,
             longer_than_ms=settings.fencing.restart_ms,

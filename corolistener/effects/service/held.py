@@ -19,6 +19,15 @@ NAME = "held.json"
 
 
 @dataclass(frozen=True, slots=True)
+class Call:
+    """A call of a hook, complete with its environment and its standard input."""
+
+    command: tuple[str, ...]
+    environment: Mapping[str, str]
+    input: str
+
+
+@dataclass(frozen=True, slots=True)
 class Held:
     """The content of held.json: the data needed to release the cloud IP, the service and the database after a crash.
 
@@ -44,10 +53,13 @@ class Held:
     facts: Mapping[str, str] = field(default_factory=dict)
     """Values from the settings that are passed to every hook."""
     format: int = 1
+    kills: tuple[Call, ...] = ()
+    """The calls with which the keeper kills service and database. Empty if the service must be stopped instead."""
 
 
 _NAMES = "boot node run locks hook unit corosync_conf orderly_ms address prefix device invocation database facts format"
-_CODEC = Codec(Held, msgspec.json, {Held: _NAMES})
+_CODEC = Codec(Held, msgspec.json, {Held: f"{_NAMES} kills", Call: "command environment input"})
+decode = _CODEC.decode
 
 
 class Claim:

@@ -4,13 +4,13 @@ Every program that this daemon starts for the service gets the mark. Child proce
 start a new session or their parent ends. Children of a marked process also belong to the service, whatever their environment
 is. If a hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command
 terminates them.
+
+The keeper imports this module, so it avoids `signal` and `typing`, which take 2 MB.
 """
 
+import _signal  # type: ignore[import-not-found]
 import os
-import signal
 import time
-from collections.abc import Iterator
-from typing import NamedTuple
 
 MARK = "COROLISTENER_SERVICE_OF"
 """The environment variable that marks a process. Its value is the daemon's run directory, because several
@@ -18,9 +18,9 @@ daemons may share a machine."""
 AGAIN_S = 0.02
 
 
-class _Process(NamedTuple):
-    parent: int
-    started: int  # clock ticks since the boot
+class _Process:
+    def __init__(self, parent: int, started: int) -> None:
+        self.parent, self.started = parent, started  # `started` counts clock ticks since the boot
 
 
 def kill(mark: str, within_s: float) -> tuple[int, ...]:
@@ -39,7 +39,7 @@ def belonging(mark: str) -> dict[int, int]:
     """Return the start time of each marked process and of each descendant, by pid. Skips this process and zombies."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
     processes, found = dict[int, _Process](), set[int]()
-    for pid in _pids():
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         process = _process(pid)
         if process is None or pid == me:
             continue
@@ -52,12 +52,6 @@ def belonging(mark: str) -> dict[int, int]:
         more = bool(descended)
         found |= descended
     return {pid: processes[pid].started for pid in found}
-
-
-def _pids() -> Iterator[int]:
-    for name in os.listdir("/proc"):
-        if name.isdigit():
-            yield int(name)
 
 
 def _environment(pid: int) -> list[bytes]:
@@ -86,7 +80,7 @@ def _kill(pid: int, started: int) -> None:
         return
     try:
         if (process := _process(pid)) is not None and process.started == started:
-            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+            _signal.pidfd_send_signal(descriptor, _signal.SIGKILL)
     except OSError:
         pass  # the process has just ended
     finally:

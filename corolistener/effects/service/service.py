@@ -7,13 +7,11 @@ kills hooks.
 """
 
 import asyncio
-import contextlib
 import json
 import os
 import re
 import time
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Protocol
 
 from corolistener.core.protocol.actions import (
@@ -27,13 +25,13 @@ from corolistener.core.protocol.actions import (
     TellPlacements,
 )
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.service import processes
+from corolistener.effects.service.held import Call
 from corolistener.errors import EffectError
+from corolistener.host.programs import ENVIRONMENT, how, remedy
 from corolistener.host.programs import Programs as Running
-from corolistener.host.programs import how, remedy
 
-STARTED = "service.started"
-"""A marker file in the run directory. It exists from just before the service starts until a successful stop or kill."""
 STATUS_S = 10.0
 KILL_S = 2.0
 """Timeout for each step of killing the service: killing its processes directly, and running the hook's `kill` command."""
@@ -99,7 +97,6 @@ class Service:
         self._failed: dict[str, tuple[float, str]] = {}
         self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
         self._mark = {processes.MARK: mark} if mark else {}
-        self._started = Path(mark, STARTED) if mark else None
         self._turn = asyncio.Lock()
         self._running = Running()
 
@@ -124,27 +121,6 @@ class Service:
 
     async def perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
         """Carry out one action of lane `service`. Cancelling terminates the hook. Raises EffectError if the hook cannot run."""
-        if isinstance(action, StartService):
-            self._record(started=True)
-        outcome = await self._perform(action)
-        if isinstance(action, StopService | KillService) and outcome.result is Result.DONE:
-            self._record(started=False)
-        return outcome
-
-    def started(self) -> bool:
-        """Return whether a daemon has started or found the service in this boot, and no successful stop followed."""
-        return self._started is not None and os.path.exists(self._started)
-
-    def adopted(self) -> None:
-        """Record that the service was found running, so that the next daemon knows this even if the hook answers too late."""
-        self._record(started=True)
-
-    def _record(self, started: bool) -> None:
-        if self._started is not None:
-            with contextlib.suppress(OSError):  # without the marker file, the next daemon relies on the hook's `status`
-                self._started.touch(0o600) if started else self._started.unlink()
-
-    async def _perform(self, action: StartService | StopService | KillService | TakeDatabase | BackgroundAction) -> Outcome:
         match action:
             case StartService():
                 more: dict[str, Fact] = {"reason": action.reason.value, "ring": str(action.until.ring), "ports": action.ports}
@@ -201,6 +177,13 @@ class Service:
         """Kill the service and its database at the same time, without waiting for other hooks."""
         outcomes = await asyncio.gather(self._kill(reason), self._kill_database())
         return next((each for each in outcomes if each.result is not Result.DONE), outcomes[0])
+
+    def kills(self) -> tuple[Call, ...]:
+        """Return the calls of `kill` for the keeper, which has no memory to spare for this class."""
+        hooks: list[tuple[str, Mapping[str, Fact]]] = [(self._programs.hook, {"reason": Reason.LEASE_ENDED.value})]
+        hooks += [(self._database["database_hook"], self._database)] if self._database else []
+        inputs = [(hook, *self.inputs("kill", facts)) for hook, facts in hooks]
+        return tuple(Call((hook, "kill"), ENVIRONMENT | variables, text) for hook, variables, text in inputs)
 
     async def _kill_database(self) -> Outcome:
         if not self._database:

@@ -68,5 +68,5 @@ def _digest(s: State) -> dict[str, Any]:
         "nodes": s.in_force.nodes,
         "database": s.elected.database,
         "met": sorted(s.fencing.met),
-        "claims": sorted(node for node, since in s.holders.possible.items() if since is None),
+        "claims": sorted(filter(group.includes, s.holders.possible)),
     }

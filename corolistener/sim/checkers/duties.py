@@ -101,7 +101,7 @@ class DutyChecker(Rule):
             owed["uplink"] = UPLINK_MS
         if self._paused(master) or s.duties.database.ticket is not None or s.duties.service.ticket is not None:
             return owed
-        if s.holders.possible.keys() - {machine.id}:
+        if s.holders.possible - {machine.id}:
             return owed
         blind = machine.ailments.status_hangs or s.config.serving.hook not in ("", s.duties.service.watch.trusted)
         dead = {"database"} & machine.ailments.died.keys() or (

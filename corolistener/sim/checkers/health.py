@@ -54,7 +54,6 @@ class Health:
     - `since`: the time of the last change of its ring or its daemons.
     - `hindered`: the last time at which a fault hindered each daemon.
     - `met`: for each node, the daemons of the last working majority that contained the node.
-    - `unattended`: the nodes that have been in a ring without a working daemon since then (safety rule 4).
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
     """
 
@@ -65,7 +64,6 @@ class Health:
         self.since = 0
         self.hindered: dict[Daemon, int] = {}
         self.met: dict[NodeId, frozenset[Daemon]] = {}
-        self.unattended = set(world.machines)
         self.agent_failed: dict[NodeId, int] = {}
 
     def works(self, node: NodeId) -> bool:
@@ -90,15 +88,12 @@ class Health:
             if not world.totem.lives(each):
                 continue
             there = {node: world.daemons[node] for node in each.nodes if self._attends(node, each)}
-            if len(each.nodes) > 1:
-                self.unattended |= set(each.nodes) - there.keys()
             if self._majority(there):
                 ring, members = each, there
         if (ring, members) != (self.ring, self.members):
             self.ring, self.members, self.since = ring, members, now
         elif now >= self.since + MET_MS:
             self.met |= dict.fromkeys(members, frozenset(members.values()))
-            self.unattended -= members.keys()
 
     def _note_faults(self, now: int) -> None:
         world, vm_world = self.world, self.world.vm_world

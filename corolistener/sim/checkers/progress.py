@@ -6,6 +6,7 @@ a proof about a lost node, the deadline counts from the time at which that proof
 
 from collections.abc import Iterator
 
+from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.state import State
@@ -77,9 +78,10 @@ class ProgressChecker(Rule):
     def _released_at(self, node: NodeId) -> int | None:
         """Return the time by which the majority knows that a node does not run the service; None if it cannot know."""
         health = self.health
-        if self.world.options.serving.promotes or node in health.unattended:
-            return health.proven_at(node)
-        return health.ready_at() + health.silent_ms(node)
+        silent_at = health.ready_at() + health.silent_ms(node)
+        if not self.world.options.serving.promotes and all(m.protocol >= KEEPER_SINCE for m in self.world.machines.values()):
+            return silent_at
+        return health.proven_at(node)
 
     def _vms(self) -> Iterator[Task]:
         """Yield the VMs that wait for their adoption or their start."""

@@ -1,14 +1,9 @@
 """Checks that the service runs on only one node, even if a service stop, the service's hook or the daemon fails.
 
-There is one exception, a documented limitation (safety rule 4). The service may still run on node A while it runs on node B
-if all of the following hold:
-- No member of B's ring can reach A.
-- A's daemon was running when these members lost contact with A.
-- A's daemon has failed since then, and is still down or has only just recovered.
+The only exception is a machine that was frozen as a whole, because its keeper was frozen too (safety rule 4).
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
 
 from corolistener.core.membership.formation import NOWHERE
 from corolistener.core.model.edits import SetPriorities
@@ -20,7 +15,7 @@ from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.nodes import Daemon
 
 KILLED_MS = 500
-"""The time within which a daemon must kill the service after resuming from a pause."""
+"""The time within which the keeper must kill the service after its machine resumes."""
 FORMED_MS = 1000
 """The time that a new ring needs to form after a frozen machine resumes.
 
@@ -34,53 +29,19 @@ SWAP_MS = 60_000
 """The time within which a new master of a working majority swaps the priorities."""
 
 
-@dataclass(slots=True)
-class Away:
-    """An outage of a daemon.
-
-    - `dead`: True if the process has exited, False if it is paused.
-    - `known`: the other daemons that have detected the outage or were informed of it.
-    """
-
-    since: int
-    dead: bool
-    known: set[Daemon] = field(default_factory=set)
-    ring: tuple[NodeId, ...] = ()
-    """The nodes that were in the same ring when the outage began."""
-
-
-@dataclass(slots=True)
-class Back:
-    """The return of a daemon after an outage.
-
-    - `dead`: True if the old process had exited, so that the daemon is a new process.
-    - `stood`: True if the whole machine was frozen, possibly including its clock.
-    """
-
-    since: int
-    dead: bool
-    stood: bool = False
-
-
 class ServiceChecker(Rule):
-    """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup.
-
-    The service may run twice if a daemon fails on an unreachable node. To recognize this case, the checker tracks which daemons
-    have detected the outage of another daemon.
-    """
+    """Checks that the service runs on only one node, and that the cluster chooses its master correctly, also at startup."""
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
-        self.away: dict[NodeId, Away] = {}
-        self.back: dict[NodeId, Back] = {}
+        self.frozen: dict[NodeId, int] = {}
+        """The last time at which each machine was frozen."""
+        self.standing: set[NodeId] = set()
+        """The machines that were frozen at the last check."""
         self.acting: dict[NodeId, int] = {}
         """The masters, each with the time since which it acts."""
         self.deposed: set[NodeId] = set()
         """Nodes that have lost mastership while their daemon was running, and have not been master for SWAP_MS since."""
-        self.excused: set[NodeId] = set()
-        """Nodes whose service has not stopped since it was first allowed to run beside another node's service."""
-        """For each node, the daemon outage that allows the service to run on this node and on another node at the same time.
-        This exception still applies if the node rejoins the ring without a daemon."""
         self.masters: dict[Daemon, set[NodeId]] = {}
         """For each daemon, the nodes that have acted as master in any ring that the daemon was in."""
         self.changed: dict[object, tuple[object, int]] = {}
@@ -96,7 +57,8 @@ class ServiceChecker(Rule):
         rings = self._rings()
         self._keep_account(rings)
         wrong = self._twice(None) or self._primaries() or self._started_too_soon(rings) or self._master_is_able(rings)
-        self._who_knows(rings)
+        for daemons in rings.values():
+            self._spread_masters(daemons)
         return wrong
 
     # Where the service is running
@@ -109,53 +71,30 @@ class ServiceChecker(Rule):
     def _twice(self, starts: NodeId | None) -> str | None:
         """Return a violation if the service runs on two nodes. The node `starts`, if given, is about to start the service and
         is counted as running it."""
-        running = sorted({*self.executing(), *([starts] if starts is not None else [])})
-        for index, one in enumerate(running):
-            for other in running[index + 1 :]:
-                if not self._excused(one, other) and not self._excused(other, one):
-                    return f"the service runs on two nodes: {[one, other]}"
-        return None
+        running = sorted({*(node for node in self.executing() if not self._thawing(node)), *filter(None, [starts])})
+        return f"the service runs on two nodes: {running[:2]}" if len(running) > 1 else None
 
     def _primaries(self) -> str | None:
-        """Return a violation if the service runs on two nodes. The optional argument `starts` names a node that is about to
-        start the service. That node counts as already running the service."""
+        """Return a violation if two nodes have a primary database."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"several nodes have a primary database: {found}" if len(found) > 1 else None
 
     def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+        if isinstance(action, StartService) and not machine.keeper:
+            return f"node {machine.id} starts the service without a keeper"
         return self.before(machine, action) or self._swaps(machine.id, action)
 
     def before(self, machine: Machine, action: TicketedAction) -> str | None:
         """Return a violation if the service would run on two nodes once this node starts the service."""
         return self._twice(machine.id) if isinstance(action, StartService) else None
 
-    def _excused(self, node: NodeId, other: NodeId) -> bool:
-        """Return whether the service is allowed to run on `node` although it also runs on `other`.
-
-        This is allowed if the daemon of `node` failed after `other` had lost contact with `node`. That daemon must still be
-        down, or must have only just recovered. It is also allowed if the daemon is down, and no daemon in the ring of `other`
-        remembers `node` as a master. That is a known gap (safety rule 4).
-        """
-        nodes = self.world.totem.nodes
-        together = node in nodes and other in nodes and nodes[node].ring is nodes[other].ring
-        away = self.away.get(node)
-        if away is not None:
-            if self._unforeseeable(node, away, other, together):
-                self.excused.add(node)
-            return node in self.excused
-        back, timing = self.back.get(node), self.world.options.timing
-        if back is None or (back.dead and together and node not in self.excused):
-            return False  # a paused daemon gets a grace period, because its node rejoins the ring before the pause is detected
-        noticed_ms = timing.restart_ms if back.dead else FORMED_MS
-        if self.world.machines[node].suspended:  # its clock stood still too, so its lease expires late
-            noticed_ms = max(noticed_ms, self.world.daemons[node].config.timing.lease_ms)
-        most_ms = noticed_ms + timing.grace_ms if back.dead or back.stood else 0
-        return self.world.heap.now - back.since <= most_ms + KILLED_MS
-
-    def _unforeseeable(self, node: NodeId, away: Away, other: NodeId, together: bool) -> bool:
-        """Return whether `other` cannot know that the service on `node` has no daemon to stop it."""
-        apart = not together or other not in away.ring
-        return (apart and not self._known(away, other)) or node not in self._remembered(other)
+    def _thawing(self, node: NodeId) -> bool:
+        """Return whether this machine has only just resumed after it was frozen."""
+        if node not in self.frozen:
+            return False
+        machine, timing = self.world.machines[node], self.world.options.timing
+        late_ms = max(FORMED_MS, timing.lease_ms) + timing.grace_ms if machine.suspended else 0  # its clock stood still too
+        return self.world.heap.now - self.frozen[node] <= late_ms + machine.unkillable_ms + KILLED_MS
 
     def _remembered(self, node: NodeId) -> set[NodeId]:
         """Return the current and former masters that the daemons in this node's ring know."""
@@ -164,13 +103,7 @@ class ServiceChecker(Rule):
         there = [daemon for each in {node, *ring} if (daemon := self.world.daemons.get(each)) is not None]
         return set[NodeId]().union(*(self.masters.get(daemon, set()) for daemon in there))
 
-    def _known(self, away: Away, other: NodeId) -> bool:
-        """Return whether any daemon in the ring of the node `other` knows of the daemon outage `away`."""
-        nodes = self.world.totem.nodes
-        ring = nodes[other].ring.nodes if other in nodes else ()
-        return any(self.world.daemons.get(node) in away.known for node in ring)
-
-    # Tracking which outages and masters each daemon has seen
+    # Tracking which masters each daemon has seen
 
     def _rings(self) -> dict[object, list[Daemon]]:
         """Return all rings, each with its connected daemons."""
@@ -184,7 +117,7 @@ class ServiceChecker(Rule):
 
     def _keep_account(self, rings: dict[object, list[Daemon]]) -> None:
         now = self.world.heap.now
-        self._track_outages(now)
+        self._track_freezes(now)
         self._track_masters()
         for ring, daemons in rings.items():
             if self.changed.get(ring, (None, 0))[0] != tuple(map(id, daemons)):
@@ -207,45 +140,10 @@ class ServiceChecker(Rule):
         if self.deposed and health.steady_ms() > SWAP_MS:
             self.deposed -= {node for node, since in self.acting.items() if now > since + SWAP_MS}
 
-    def _track_outages(self, now: int) -> None:
-        """Record in `away` and `back` which daemons have failed or returned."""
-        for node, machine in self.world.machines.items():
-            daemon = self.world.daemons.get(node)
-            if not machine.service:
-                self.excused.discard(node)
-            if daemon is not None and daemon.responsive:
-                if (away := self.away.pop(node, None)) is not None:
-                    self.back[node] = Back(now, away.dead)
-            elif not machine.powered or machine.frozen:
-                self.away.pop(node, None)
-                if machine.frozen:
-                    self.back[node] = Back(now, dead=False, stood=True)
-            elif (away := self.away.get(node)) is None:
-                corosync = self.world.totem.nodes.get(node)
-                self.away[node] = Away(now, daemon is None, ring=corosync.ring.nodes if corosync is not None else ())
-            elif daemon is None and not away.dead:
-                self.away[node] = Away(now, dead=True, known=away.known, ring=away.ring)
-
-    def _who_knows(self, rings: dict[object, list[Daemon]]) -> None:
-        """Record which daemons are aware of each daemon outage, and which masters each daemon has seen."""
-        self._spread_outages(rings)
-        for daemons in rings.values():
-            self._spread_masters(daemons)
-
-    def _spread_outages(self, rings: dict[object, list[Daemon]]) -> None:
-        """Record which daemons know of an outage. A daemon knows if its ring contains the affected node or a daemon that
-        knows."""
-        now, timing = self.world.heap.now, self.world.options.timing
-        for node, away in self.away.items():
-            if not self.world.machines[node].service:
-                continue
-            corosync = self.world.totem.nodes.get(node)
-            notice_ms = SEEN_MS + (timing.restart_ms if away.dead else timing.lease_ms + timing.hello_ms)
-            for ring, daemons in rings.items():
-                quiet_ms = now - self.changed[ring][1]
-                there = corosync is not None and corosync.ring.id == ring and min(now - away.since, quiet_ms) >= notice_ms
-                if there or (quiet_ms >= SEEN_MS and any(daemon in away.known for daemon in daemons)):
-                    away.known |= {daemon for daemon in daemons if daemon.responsive and _settled(daemon)}
+    def _track_freezes(self, now: int) -> None:
+        frozen = {node for node, machine in self.world.machines.items() if machine.frozen}
+        self.frozen |= dict.fromkeys(frozen | self.standing, now)
+        self.standing = frozen
 
     def _spread_masters(self, daemons: list[Daemon]) -> None:
         """Record which current and former masters the daemons of one ring know. These daemons share their knowledge."""
@@ -326,10 +224,6 @@ class ServiceChecker(Rule):
             return []
         able = [daemon for daemon in daemons if not daemon.machine.problems(addressed)]
         return [daemon for daemon in able if daemon.responsive and _could_be_master(daemon, acting)]
-
-
-def _settled(daemon: Daemon) -> bool:
-    return daemon.pump.core.state.group.settled
 
 
 def _could_be_master(daemon: Daemon, acting: Daemon) -> bool:

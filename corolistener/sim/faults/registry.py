@@ -23,7 +23,7 @@ from corolistener.sim.faults.nodelist import LIST_FAULTS
 from corolistener.sim.faults.operator_errors import ERROR_FAULTS
 from corolistener.sim.faults.pauses import PAUSE_FAULTS
 from corolistener.sim.faults.processes import PROCESS_FAULTS
-from corolistener.sim.faults.service import SERVICE_FAULTS
+from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
 from corolistener.sim.faults.vms import VM_FAULTS
@@ -38,6 +38,7 @@ FAULTS_WITH_VMS = FAULTS | VM_FAULTS | CARE_FAULTS | START_FAULTS | STORE_FAULTS
 EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
+ALL_FAULTS |= KEEPER_FAULTS
 """Every fault by its name in stories."""
 ALL_CONDITIONS = CONDITIONS | VM_CONDITIONS
 """All conditions by name. Only random runs with VMs use the conditions about VMs."""

@@ -110,6 +110,18 @@ def _no_hook(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     return back
 
 
+def _no_keeper(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Keep the keeper from running."""
+
+    def switch(runs: bool) -> None:
+        world.machines[node].keeper = runs
+        world.keepers[node].report()
+        serving.probe_later(world, node)
+
+    switch(False)
+    return partial(switch, True)
+
+
 def restore(world: World, node: NodeId) -> None:
     """Clear all faults that this module defines."""
     machine = world.machines[node]
@@ -135,4 +147,6 @@ SERVICE_FAULTS: dict[str, Fault] = {
     "hook-missing": Fault(_no_hook, 1, (9000, 20_000, 60_000)),
 }
 KILLS_FAIL = Fault(_kills_fail, 1, (), lambda dice, nodes: (str(dice.randint(1, 2)),))
-"""Random runs let at most two kills fail. A kill that keeps failing is a known gap (safety rule 4)."""
+"""Random runs let at most two kills fail, because the other nodes assume that a kill works (safety rule 4)."""
+KEEPER_FAULTS = {"keeper-missing": Fault(_no_keeper)}
+"""Only stories use this fault: if the keeper and the daemon fail together, nothing but the watchdog ends the service."""

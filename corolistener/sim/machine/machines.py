@@ -31,7 +31,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import HoldingsFound, Outcome, Result, UplinksChanged
 from corolistener.engine.ports import Cancel, Finish
-from corolistener.ids import NodeId
+from corolistener.ids import Instant, NodeId
 from corolistener.sim.heap import Heap
 from corolistener.sim.machine import conffile
 from corolistener.sim.machine.conffile import Disk
@@ -111,10 +111,16 @@ class Machine:
     unkillable_ms: int = 0
     """The time in ms that an unkillable service needs to stop, or 0 if the service can be killed. The service survives a kill
     only if the other nodes wait longer than this time before they take over."""
+    serves_ms: int = 0
+    """How long the other nodes wait for the service after the lease, as of the last deadline under a lease."""
     kills: int = 0
     """The number of times that the service was killed. Each kill cancels the pending start and stop jobs of the service."""
     failing_kills: int = 0
     """The number of further kills that fail, of the service or of another node's corosync."""
+    deadline: Instant | None = None
+    """The keeper's deadline, as in `HoldingsFound`."""
+    keeper: bool = True
+    """False while a fault keeps the keeper from running."""
     able_since: int = 0
     hung: set[str] = field(default_factory=set)
     jobs_until: int = 0
@@ -126,12 +132,17 @@ class Machine:
         self.locks.clear()
         self.hung.clear()
         self.ailments.died.clear()
-        self.frozen = False
+        self.frozen, self.deadline = False, None
 
     def problems(self, addressed: bool) -> tuple[str, ...]:
         """Return the reasons why this machine cannot act as master."""
         device, hook = self.device or not addressed, self.hook
-        found = (("read-only file system", self.read_only), ("no device", not device), ("no hook", not hook))
+        found = (
+            ("read-only file system", self.read_only),
+            ("no device", not device),
+            ("no hook", not hook),
+            ("no keeper", not self.keeper),
+        )
         return tuple(why for why, wrong in found if wrong)
 
     def dies(self, what: str, now: int) -> None:
@@ -153,7 +164,7 @@ class Machine:
     def found(self) -> HoldingsFound:
         """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
         status = (self.service or self.primary) is not self.status_lies
-        return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.service)
+        return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.deadline)
 
     def kill_fails(self, action: TicketedAction) -> bool:
         """Return whether the action is a kill that fails, and count the failure."""
@@ -165,7 +176,7 @@ class Machine:
         """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""
         self.address = self.service = self.primary = False
         self.locks.clear()
-        self.kills += 1
+        self.kills, self.deadline = self.kills + 1, Instant(0)
 
 
 def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:

@@ -51,8 +51,7 @@ def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         if machine.kills != kills and isinstance(action, StartService | StopService):  # the service was killed
             return
         over = True
-        survives = isinstance(action, StartService | StopService | KillService | Record | KeepDefinitions)
-        if not daemon.alive and not (survives and world.chance.happens(0.5)):
+        if not daemon.alive and not _survives(daemon, action):
             return
         if not daemon.alive and lane_kind(action) == "store" and machine.id in world.daemons:
             return  # the next daemon has opened the file, which rolled back the killed daemon's unfinished write
@@ -73,6 +72,14 @@ def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
             when = machine.jobs_until = max(when, machine.jobs_until + 1)
         world.heap.at(when, end)
     return cancel
+
+
+def _survives(daemon: Daemon, action: TicketedAction) -> bool:
+    """Return whether this action ends although its daemon has exited."""
+    if isinstance(action, StopService) and daemon.machine.unkillable_ms:
+        return True  # the stop goes on where the service runs
+    may = isinstance(action, StartService | StopService | KillService | Record | KeepDefinitions)
+    return may and daemon.world.chance.happens(0.5)
 
 
 def _failure(daemon: Daemon, action: TicketedAction, refused: bool) -> Outcome | None:

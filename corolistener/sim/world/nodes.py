@@ -209,6 +209,11 @@ class Daemon:
     def answer(self, answer: Answer) -> None:
         self.world.tell(self.machine.id, answer)
 
+    def set_deadline(self, at: Instant) -> None:
+        if (s := self.pump.core.state).lease.ends is not None:
+            self.machine.serves_ms = s.role.serves_ms
+        self.world.set_deadline(self.machine.id, at)
+
     def leave(self) -> None:
         self.world.tell(self.machine.id, "leaves")
         self.world.heap.after(0, lambda: self.world.daemon_ends(self.machine.id, Departure.LEAVE, self))
@@ -280,6 +285,10 @@ class Nodes(ABC):
     @abstractmethod
     def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
         """Return the effects that carry out the actions of this daemon."""
+
+    @abstractmethod
+    def set_deadline(self, node: NodeId, at: Instant) -> None:
+        """Give the node's keeper a new deadline."""
 
     @abstractmethod
     def _daemon_started(self, daemon: Daemon) -> None: ...

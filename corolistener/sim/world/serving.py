@@ -22,7 +22,12 @@ def let_go(world: Nodes, node: NodeId) -> None:
     world.tell(node, "lets go")
     machine.let_go()
     world.changed()
-    if node not in world.totem.nodes:
+    tell_others(world, node)
+
+
+def tell_others(world: Nodes, node: NodeId) -> None:
+    """Announce that this node holds nothing, unless corosync is down or a daemon is in the group."""
+    if node not in world.totem.nodes or (node in world.daemons and world.daemons[node].connected):
         return
     corosync = world.totem.nodes[node]
     # The program has a connection of its own. Its exit must not disconnect a daemon that has started in the meantime.

@@ -7,10 +7,11 @@ from functools import partial
 from corolistener.core.model.config import Config
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
-from corolistener.ids import NodeId
+from corolistener.ids import Instant, NodeId
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.world import actions, corosync_lane, serving
 from corolistener.sim.world.checks import Checks
+from corolistener.sim.world.keeper import Keeper
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
 from corolistener.sim.world.vms import VmWorld
@@ -34,6 +35,7 @@ class World(Nodes):
         super().__init__(texts, options, seed)
         self.vm_world: VmWorld | None = None
         self.moments: list[Moment] = []
+        self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
 
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds."""
@@ -54,7 +56,12 @@ class World(Nodes):
         ports: dict[LaneKind, Effect] = {kind: Port(partial(actions.begin, daemon), self.heap) for kind in actions.LANE_KINDS}
         return ports if self.vm_world is None else ports | self.vm_world.ports(daemon)
 
+    def set_deadline(self, node: NodeId, at: Instant) -> None:
+        self.keepers[node].set(at)
+
     def _daemon_started(self, daemon: Daemon) -> None:
+        if not daemon.machine.keeper:
+            self.keepers[daemon.machine.id].report()
         serving.probe_later(self, daemon.machine.id)
         daemon.stepped = Checks(daemon).follow
         daemon.take(daemon.machine.ailments.uplinks())

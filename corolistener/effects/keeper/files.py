@@ -1,0 +1,88 @@
+"""The files in the run directory through which the daemon and the keeper talk. Neither ever waits for the other.
+
+Times are ms of CLOCK_BOOTTIME. The keeper imports this module, so it must stay light.
+"""
+
+import fcntl
+import os
+import time
+
+DEADLINE = "deadline"
+"""Written by the daemon: when the keeper must end the service; 0 if this node holds no duty."""
+REPORT = "keeper.report"
+"""Written by the keeper after each attempt: the deadline if the attempt succeeded, else the negated time of the attempt."""
+SUPERVISED, SPAWNED = "keeper.supervised", "keeper.spawned"
+"""The time of the last sign of life of systemd's keeper, and of a keeper that the daemon started. Locked by that keeper."""
+SILENT_MS = 5000
+"""A keeper that gives no sign of life for this time hangs."""
+FLAGS = os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
+
+with open("/proc/sys/kernel/random/boot_id", "rb") as _file:
+    BOOT = _file.read().strip()
+
+
+def now() -> int:
+    """Return the time of the daemon's clock."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
+
+
+def content(run: str, name: str) -> bytes:
+    """Return the content of a file; b'' if it is missing, unreadable or belongs to another user."""
+    try:
+        descriptor = os.open(f"{run}/{name}", os.O_RDONLY | FLAGS)
+    except OSError:
+        return b""
+    try:
+        return os.read(descriptor, 1 << 16) if os.fstat(descriptor).st_uid == os.geteuid() else b""
+    except OSError:
+        return b""
+    finally:
+        os.close(descriptor)
+
+
+def read(run: str, name: str) -> int | None:
+    """Return the number in a file; None if the file is missing, damaged, from an earlier boot, or is just being written."""
+    try:
+        boot, number, again = content(run, name).split()
+        return int(number) if boot == BOOT and number == again else None
+    except ValueError:
+        return None
+
+
+def write(run: str, name: str, number: int) -> None:
+    """Store a number. Raises OSError."""
+    descriptor = os.open(f"{run}/{name}", os.O_WRONLY | os.O_CREAT | FLAGS, 0o600)
+    try:
+        if os.fstat(descriptor).st_size > store(descriptor, number):
+            os.ftruncate(descriptor, store(descriptor, number))
+    finally:
+        os.close(descriptor)
+
+
+def store(descriptor: int, number: int) -> int:
+    """Overwrite the number in place, which needs no free space. It stands twice, so that a reader notices a torn write."""
+    return os.pwrite(descriptor, b"%s %020d %020d\n" % (BOOT, number, number), 0)
+
+
+def lock(run: str, name: str) -> int | None:
+    """Return the locked descriptor of a keeper's file; None if another process has the lock. Raises OSError."""
+    descriptor = os.open(f"{run}/{name}", os.O_RDWR | os.O_CREAT | FLAGS, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(descriptor)
+        return None
+    return descriptor
+
+
+def alive(run: str, name: str) -> bool:
+    """Return whether the keeper with this file runs and does not hang."""
+    pulse = read(run, name)
+    if pulse is None or now() > pulse + SILENT_MS:
+        return False
+    try:
+        with open(f"{run}/{name}", "rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False

@@ -1,0 +1,90 @@
+"""Simulates the keeper (effects/keeper): it kills the service at the deadline, and then runs the cleanup program."""
+
+from functools import partial
+
+from corolistener.core.model.levels import KEEPER_SINCE
+from corolistener.core.protocol.actions import KillService
+from corolistener.core.protocol.events import AddressGone, KeeperActed, KeeperSeen
+from corolistener.core.protocol.reasons import Reason
+from corolistener.ids import Instant, Ticket
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world import serving
+from corolistener.sim.world.nodes import Nodes
+
+LOOK_MS = 200
+KILL_MS, LET_GO_MS, REPORT_MS = (30, 5, 200), (600, 300, 1500), (250, 0, 500)
+KILL = KillService(Ticket(0), Reason.LEASE_ENDED)
+
+
+class Keeper:
+    """The keeper of one machine. `wake_at`: the time of its next look, or None. It makes one attempt at a time."""
+
+    def __init__(self, world: Nodes, machine: Machine) -> None:
+        self.world, self.machine = world, machine
+        self.wake_at: int | None = None
+        self.busy = False
+
+    def set(self, at: Instant) -> None:
+        self.machine.deadline = at
+        if at:
+            self._look_at(self.world.time_of(self.machine.id, at))
+
+    def report(self) -> None:
+        """Tell the daemon whether the keeper runs."""
+        self.world.observe(self.machine.id, KeeperSeen("" if self.machine.keeper else "no keeper"))
+
+    def _look_at(self, when: int) -> None:
+        if self.wake_at is None or when < self.wake_at:
+            self.wake_at = when
+            self.world.heap.at(when, partial(self._look, when))
+
+    def _look(self, when: int) -> None:
+        if when != self.wake_at:
+            return
+        self.wake_at, world, machine = None, self.world, self.machine
+        if not machine.deadline or machine.protocol < KEEPER_SINCE:
+            return
+        if machine.frozen or not machine.keeper or self.busy:
+            self._look_at(when + LOOK_MS)
+        elif world.clock(machine.id) < machine.deadline:
+            self._look_at(world.time_of(machine.id, machine.deadline))
+        else:
+            world.tell(machine.id, "the keeper ends the service")
+            self.busy = True
+            takes_ms = self._stop_ms() or world.chance.vary(*KILL_MS)
+            world.heap.after(takes_ms, partial(self._kill, machine.boot, machine.deadline))
+
+    def _stop_ms(self) -> int:
+        """Return the time for the stop of a service that cannot be killed; 0 if the service is killed."""
+        machine = self.machine
+        return machine.unkillable_ms if machine.service and machine.unkillable_ms < machine.serves_ms else 0
+
+    def _kill(self, boot: int, deadline: Instant) -> None:
+        world, machine = self.world, self.machine
+        if machine.boot != boot or not machine.powered:
+            self.busy = False
+        elif machine.kill_fails(KILL):
+            world.heap.after(world.chance.vary(*KILL_MS), partial(self._kill, boot, deadline))
+        else:
+            machine.service = machine.primary = False
+            machine.kills, machine.jobs_until = machine.kills + 1, 0
+            world.heap.after(world.chance.vary(*LET_GO_MS), partial(self._let_go, boot, deadline))
+            world.changed()
+
+    def _let_go(self, boot: int, deadline: Instant) -> None:
+        world, machine = self.world, self.machine
+        if machine.frozen:
+            world.heap.after(LOOK_MS, partial(self._let_go, boot, deadline))
+            return
+        self.busy = False
+        if machine.boot != boot or not machine.powered:
+            return
+        if machine.deadline == deadline:  # otherwise the daemon is back
+            address = machine.address
+            machine.let_go()
+            if address:
+                world.observe(machine.id, AddressGone())
+            serving.tell_others(world, machine.id)
+        if (daemon := world.daemons.get(machine.id)) is not None:
+            world.heap.after(world.chance.vary(*REPORT_MS), partial(daemon.take, KeeperActed()))
+        world.changed()

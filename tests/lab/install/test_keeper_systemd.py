@@ -1,0 +1,41 @@
+"""On Debian hosts, systemd supervises the keeper, and the keeper ends a service that is a systemd unit."""
+
+from pathlib import Path
+
+from lab.cluster import Cluster, Host, wait_for
+from lab.install.test_install import CLOUD_IP, found_cluster, moment, status
+from lab.machine import LIMIT_S
+
+KEEPER, DAEMON = "corolistener-keeper.service", "corolistener.service"
+
+
+def pid(host: Host, unit: str) -> str:
+    return host.show(unit, "MainPID")["MainPID"]
+
+
+def keepers(host: Host) -> list[str]:
+    return host.run(["pgrep", "-x", "corokeeper"], check=False).stdout.split()
+
+
+def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(rack: Cluster, package: Path) -> None:
+    first, second, _ = hosts = rack.add_hosts(3)
+    found_cluster(hosts, package)
+    wait_for(lambda: status(first).get("phase") == "settled", "the first host is master")
+    for each in hosts:
+        wait_for(lambda each=each: keepers(each) == [pid(each, KEEPER)], "only systemd's keeper runs")
+
+    service, killed = pid(first, "manager"), pid(first, KEEPER)
+    first.run(["systemctl", "kill", "--signal=KILL", KEEPER])
+    wait_for(lambda: keepers(first) == [pid(first, KEEPER)] != [killed], "systemd has started the keeper again")
+    first.run(["systemctl", "restart", DAEMON])
+    wait_for(lambda: status(first).get("phase") == "settled", "the next daemon is master")
+    assert pid(first, "manager") == service != "0"
+
+    # No daemon follows, and `let-go` leaves the service to the expected one.
+    first.run(["corolistener", "prepare-restart"])
+    first.run(["systemctl", "stop", DAEMON])
+    assert pid(first, "manager") == service
+    wait_for(lambda: pid(second, "manager") != "0", "the second host runs the service", 2 * LIMIT_S)
+    wait_for(lambda: not first.holds(CLOUD_IP), "the first host has dropped the cloud IP")
+    assert moment(first, "stopped") < moment(second, "started")
+    assert "ending the service" in first.journal("-u", KEEPER)
