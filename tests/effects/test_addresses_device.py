@@ -5,10 +5,12 @@ import asyncio
 import pytest
 
 from corolistener.core.protocol.events import AddressConflict, AddressGone, DeviceCame, Result
-from corolistener.effects.addresses import links
+from corolistener.effects.addresses import echo, links
 from corolistener.errors import EffectError
 
 from .conftest import BOTH, FOUR, NODAD, PEER_MAC, eventually, hold, opened
+
+OWN = {False: ("10.77.0.1/24", "10.77.0.2/24"), True: ("fd77::1/64", "fd77::2/64")}
 
 
 @BOTH
@@ -101,5 +103,19 @@ def test_news_that_was_lost_is_asked_for(segment, monkeypatch):
             assert refreshed
             await effect.perform(hold(FOUR))
             assert segment.node.addresses("vmbr0") == [(FOUR.ip, 32)]
+
+    segment.node.run(story())
+
+
+@BOTH
+def test_an_address_answers_only_through_a_working_device(segment, cloud):
+    async def story():
+        assert not await echo.answers(cloud.ip, "vmbr0", 0.1)
+        segment.peer.ip(f"addr add {cloud.ip}/{cloud.prefix} dev wire0 {NODAD[cloud]}")
+        segment.peer.ip(f"addr add {OWN[':' in cloud.ip][1]} dev wire0 {NODAD[cloud]}")
+        segment.node.ip(f"addr add {OWN[':' in cloud.ip][0]} dev vmbr0 {NODAD[cloud]}")
+        segment.node.ip(f"route replace {cloud.ip} dev vmbr0 src {OWN[':' in cloud.ip][0].partition('/')[0]}")
+        assert any([await echo.answers(cloud.ip, "vmbr0", 0.1) for _ in range(30)])
+        assert not await echo.answers(cloud.ip, "missing0", 0.1)
 
     segment.node.run(story())

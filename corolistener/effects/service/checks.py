@@ -1,11 +1,14 @@
 """Checks again and again whether the service and the database of the master work, and reports each change to the core.
 
 A hook is polled. If the main process is known (a systemd unit, PostgreSQL), its end triggers the next check at once.
+The database's hook costs a tenth of a second of processor time, so it runs less often while the server greets new clients.
 """
 
 import asyncio
 import contextlib
 import os
+import socket
+import struct
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -22,16 +25,24 @@ UNKNOWN_S = 5.0
 """The least pause after a check without a result, so that hooks that hang do not pile up."""
 SOON_S, SOON_TIMES = 0.05, 5
 """The checks that follow the end of a main process, because systemd may learn of the end later than this daemon."""
+GREETINGS, GREETING_S = 10, 0.2
+"""How many greetings, each after half an interval, replace the database's hook; and how long a greeting may take."""
+SSL_REQUEST = struct.pack("!II", 8, 80877103)
+"""A message to which PostgreSQL replies with one byte, before any login and without a log entry."""
 PROPERTIES = "ActiveState,SubState,Result,MainPID,NRestarts"
 
 
 class Seen(NamedTuple):
-    """The result of one check (see `DutyChecked`). `pid`: the main process, or 0. `restarts`: systemd's own count, or ''."""
+    """The result of one check (see `DutyChecked`).
+
+    `pid`: the main process, or 0. `restarts`: systemd's own count, or ''. `socket`: the path of PostgreSQL's socket, or ''.
+    """
 
     works: bool | None
     why: str = ""
     pid: int = 0
     restarts: str = ""
+    socket: str = ""
 
 
 def unit_seen(unit: str, said: Mapping[str, str], restarts: str = "") -> Seen:
@@ -88,6 +99,10 @@ class Checks:
             if soon and seen.works:
                 soon -= 1
                 await asyncio.sleep(SOON_S)
+            elif seen.socket:
+                for _ in range(GREETINGS):
+                    if await _ends(seen.pid, pause_s / 2) or not await _greets(seen.socket):
+                        break
             else:
                 soon = SOON_TIMES * await _ends(seen.pid, pause_s)
 
@@ -103,7 +118,8 @@ class Checks:
             return Seen(None if code == USAGE or code < 0 else False, why)
         with contextlib.suppress(OSError, ValueError, TimeoutError):
             text = await asyncio.wait_for(detached(Path(self._service.data, "postmaster.pid").read_bytes), self.every_s)
-            return Seen(True, pid=int(text.partition(b"\n")[0]))
+            pid, _, _, port, directory, *_ = map(str.strip, os.fsdecode(text).splitlines())
+            return Seen(True, pid=int(pid), socket=f"{directory}/.s.PGSQL.{port}" if directory.startswith("/") else "")
         return Seen(True)
 
     async def _properties(self, unit: str) -> dict[str, str]:
@@ -117,6 +133,17 @@ class Checks:
             output.seek(0)
             lines = output.read().decode(errors="replace").splitlines()
         return dict(line.partition("=")[::2] for line in lines)
+
+
+async def _greets(path: str) -> bool:
+    """Return whether the PostgreSQL server at this socket starts a process for a new client."""
+    loop = asyncio.get_running_loop()
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as line:
+        async with asyncio.timeout(GREETING_S):
+            await loop.sock_connect(line, path)
+            await loop.sock_sendall(line, SSL_REQUEST)
+            return await loop.sock_recv(line, 1) == b"N"
+    return False
 
 
 async def _ends(pid: int, within_s: float) -> bool:

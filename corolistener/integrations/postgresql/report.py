@@ -9,7 +9,7 @@ from corolistener.integrations.postgresql.connection import Link, NoAnswer
 from corolistener.integrations.postgresql.contract import NOT_PRIMARY, Failure, fact
 from corolistener.integrations.postgresql.directory import Directory, read
 
-HEALTH_S = 2.5
+HEALTH_S = 2.0
 """The time limit for the connection, and again for the query."""
 WHY_MOST = 500
 

@@ -34,11 +34,12 @@ def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """
     machine, stop_ms = world.machines[node], int(words[0].removesuffix("ms"))
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
-    serving.serve(world, node, replace(world.options.serving, stop_ms=stop_ms, killable=False))
+    usual = replace(world.options.serving, hook=world.serving.get(node, world.options.serving).hook)
+    serving.serve(world, node, replace(usual, stop_ms=stop_ms, killable=False))
 
     def end() -> None:
         machine.stop_ms = machine.unkillable_ms = 0
-        serving.serve(world, node, world.options.serving)
+        serving.serve(world, node, replace(world.options.serving, hook=world.serving[node].hook))
 
     return end
 
