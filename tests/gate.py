@@ -52,6 +52,7 @@ STORIES = {
     "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
     "the manager's hooks": ["relocate_hook", "vmmanager we_relocate_and_tell_the_manager"],
     "database": [
+        "debian_defaults a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win",
         "database_hook the_primary_moves_in_order_and_loses_nothing",
         "database under_asynchronous_replication_the_loss_is_counted_and_shown",
     ],

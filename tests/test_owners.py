@@ -20,7 +20,7 @@ OWNERS = {
     "fencing": {"fencing"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},
     "vms": {"instances", "watchdog", "departure"},
-    "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "delegation", "ability"},
+    "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"planning"},
     "operators": {"requests"},
     "status": {"remind_at"},

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import cast
 
-from corolistener.cli.common import health_text, render, session, vm_text
+from corolistener.cli.common import database_text, health_text, render, session, vm_text
 from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
@@ -76,6 +76,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
     yield from _cloud_ip(status["address"])
     yield "service", _service(status)
     yield from _health(status)
+    yield from (("database", line) for line in database_text.lines(status))
     yield from _configuration(status)
     yield "ledger", _ledger(status["ledger"])
     for debt in status["owed"]:

@@ -37,6 +37,7 @@ VERBS = {
     "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
     "fence": "power off a lost node, test its fence agents, or confirm that it runs no VMs",
     "service": "pause or resume the watching of service and database; clear: forget failures",
+    "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
     "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
     "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
     "recover": "leave panic mode and resume managing VMs",
@@ -67,6 +68,7 @@ FOLDERS = {
     "history": ("events", "incident", "why", "journal", "replay"),
     "cman": ("nodes", "services", "wait", "expected", "votes", "kill", "version", "debug"),
     "hooks": ("hooks",),
+    "database": ("database",),
 }
 FULL = (errno.ENOSPC, errno.EDQUOT)
 

@@ -6,7 +6,7 @@ from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.mastership import ability, health
+from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
@@ -20,6 +20,7 @@ from corolistener.core.protocol.messages import (
     ConfigContent,
     ConfigRequest,
     Confirm,
+    DatabaseReport,
     Definition,
     DefinitionRequest,
     DutiesReleased,
@@ -60,6 +61,8 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
                     s.lease.heard(sender)
         case Inventory() | Definition() | DefinitionRequest() | RequestForwarded() | Granted():
             _of_vms(s, sender, message, now)
+        case DatabaseReport():
+            database.delivered(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able():

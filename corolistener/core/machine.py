@@ -10,7 +10,7 @@ from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import ability, address, health, keeper, mastership, service_limits
+from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
@@ -28,6 +28,8 @@ from corolistener.core.protocol.events import (
     CorosyncConfigVersion,
     CorosyncLost,
     CorosyncReloaded,
+    DatabaseSeen,
+    DataReplaced,
     Defined,
     DefinitionSeen,
     DefinitionsListed,
@@ -68,7 +70,7 @@ from corolistener.core.vms import abandonment, departure, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
-Watched = DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed
+Watched = DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed
 
 
 class Core(Questions):
@@ -149,6 +151,8 @@ class Core(Questions):
                 | Linked()
                 | LinksSurveyed()
                 | DutyChecked()
+                | DatabaseSeen()
+                | DataReplaced()
                 | UplinksChanged()
                 | RingLinksChanged()
                 | KeeperSeen()
@@ -238,6 +242,8 @@ class Core(Questions):
                 connectivity.surveyed(s, event)
             case KeeperSeen() | KeeperActed():
                 keeper.heard(s, event, now)
+            case DatabaseSeen() | DataReplaced():
+                database.heard(s, event, now)
             case DutyChecked():
                 health.checked(s, event, now)
             case UplinksChanged():

@@ -23,6 +23,7 @@ from corolistener.core.protocol.messages import (
     Append,
     ConfigContent,
     ConfigRequest,
+    DatabaseReport,
     Definition,
     DefinitionRequest,
     Granted,
@@ -34,6 +35,7 @@ from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 UNELECTING = (
+    DatabaseReport,
     Heartbeat,
     Inventory,
     Definition,

@@ -11,6 +11,7 @@ from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import (
     ability,
+    database,
     delegation,
     health,
     keeper,
@@ -62,6 +63,7 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     possible_holders.forget(s, now)
     delegation.proceed(s, now)
     health.proceed(s, now)  # before the duties are taken, so that a repair begins in this pass
+    database.proceed(s, now)
     mastership.fulfil(s, now)
     health.report(s, now)
     ability.say(s)
@@ -130,7 +132,7 @@ def _fencing(s: State, now: Instant) -> Deadlines:
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
-    relocation.decide(s, now, lambda: vm_requests.next_rows(s))
+    relocation.decide(s, now, lambda: vm_requests.next_rows(s) or database.next_rows(s))
     return migration.due(s) if s.role.acting else ()
 
 

@@ -182,6 +182,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "reminding": _remind(node),
         "keeping": node.keeper.watch(),
         "probing": node.probes.run(),
+        "database": node.database.run(),
         "echoing": node.addresses.uplinks.run(),
         "linking": RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe).watch(),
     }

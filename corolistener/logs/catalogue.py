@@ -241,7 +241,7 @@ CATALOGUE: dict[str, Entry] = {
     "database-discarded": Entry(
         WARNING,
         "This node's PostgreSQL server had transactions that the new primary never received. They are lost.",
-        "Repeat the last changes in the manager. With synchronous replication, no confirmed change was lost.",
+        "See `corolistener database kept`. With synchronous replication, no confirmed change was lost.",
         fields=("transactions", "bytes"),
     ),
     "database-does-not-follow": Entry(
@@ -252,6 +252,18 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "database-follows": Entry(
         INFO, "The PostgreSQL server of this node is a standby of the master's server.", fields=("node",)
+    ),
+    "database-kept": Entry(
+        WARNING,
+        "This node's copy of the database was replaced. The old data is kept, with this number of commits that only it has.",
+        "Recover what you need from it, then remove it: `corolistener database kept`.",
+        fields=("path", "transactions"),
+    ),
+    "database-overruled": Entry(
+        WARNING,
+        "An operator has accepted a loss, so the best server that answers is promoted although a better one may exist.",
+        "When the other nodes return, they keep their data aside: `corolistener database kept`.",
+        fields=("by", "why"),
     ),
     "database-taken": Entry(INFO, "This node has taken over the database.", fields=("moved",)),
     "disallowed": Entry(
@@ -532,6 +544,13 @@ CATALOGUE: dict[str, Entry] = {
         fields=("ring", "needed", "votes"),
     ),
     "recovered": Entry(INFO, "An operator has ended the panic."),
+    "replication-broken": Entry(
+        WARNING,
+        "The PostgreSQL server of this node does not stream from the primary, or is late.",
+        "`corolistener database status` shows the reason, and `corolistener check` on that node tests its setup.",
+        fields=("node", "state", "why"),
+    ),
+    "replication-works": Entry(INFO, "The PostgreSQL server of this node streams from the primary again.", fields=("node",)),
     "replication-off-master": Entry(
         WARNING,
         "The master has no replica of the database.",

@@ -106,11 +106,12 @@ class Database:
     user: Annotated[str | None, kinds.ROLE] = None
     password_file: Annotated[str | None, kinds.PATH] = None
     hook: Annotated[str, kinds.PATH] = shipped_hook("database")
+    max_lag: Annotated[str, kinds.LAG] = "30s"
 
     def facts(self) -> dict[str, str]:
         """Return the settings for the database hook; empty if corolistener does not control the PostgreSQL server."""
         given = {each.name: getattr(self, each.name) for each in fields(self)} if self.directory is not None else {}
-        return {f"database_{name}": str(value) for name, value in given.items() if value is not None}
+        return {f"database_{name}": str(value) for name, value in given.items() if value is not None and name != "max_lag"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,6 +296,7 @@ class Settings:
             hook=hook if hook or service.unit or Path(self.vmmgr.mgrctl).exists() else None,
             database_hook=database.hook if database.hook != Database().hook else "",
             max_restarts=service.max_restarts,
+            max_lag=kinds.max_lag(database.max_lag),
         )
 
     def facts(self) -> dict[str, str]:

@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
+from corolistener.core.model.config import MaxLag
 from corolistener.effects.fencing.agent_facts import Unset
 
 SOCKET_DIRECTORY_MOST = 90
@@ -221,6 +222,29 @@ def milliseconds(least: int, most: int) -> Kind:
     return whole(least, most, "milliseconds")
 
 
+LAG_UNITS = {"s": 1000, "min": 60_000}, {"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30}
+
+
+def max_lag(text: str) -> MaxLag:
+    """Parse a value of `[database] max_lag`. Raises ValueError."""
+    if text == "off":
+        return MaxLag()
+    found = re.fullmatch(r"([0-9]{1,15}) ?([A-Za-z]*)", text)
+    (times, sizes), unit = LAG_UNITS, found[2] if found else "?"
+    if found and unit in times and int(found[1]) * times[unit] <= 3_600_000:
+        return MaxLag(ms=int(found[1]) * times[unit])
+    if found and unit in sizes:
+        return MaxLag(bytes=int(found[1]) * sizes[unit])
+    raise ValueError
+
+
+def _lag(value: object) -> str:
+    text = str(value) if type(value) is int else _text(value)
+    max_lag(text)
+    return text
+
+
+LAG = Kind("a time such as '30s' or '5min' (at most an hour), a size such as '16MB' (B, kB, MB, GB), or 'off'", _lag)
 FLAG = Kind("true or false", _flag)
 PATH = Kind("an absolute path", _path)
 RUN_DIRECTORY = Kind(f"an absolute path of at most {SOCKET_DIRECTORY_MOST} bytes", _run_directory)

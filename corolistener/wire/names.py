@@ -64,6 +64,7 @@ NAMES: dict[type, str] = {
     messages.Definition: "name definition text",
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
+    messages.DatabaseReport: "report",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
     requests.StartRequest: "name node force",
@@ -74,5 +75,6 @@ NAMES: dict[type, str] = {
     requests.MaintenanceRequest: "node on drain leaving",
     requests.FenceRequest: "node",
     requests.ForgetRequest: "name",
+    requests.AcceptLossRequest: "",
     requests.ServiceRequest: "paused",
 }

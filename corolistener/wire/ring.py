@@ -50,6 +50,7 @@ TYPES: dict[int, type[messages.Message]] = {
     31: messages.OpenLedger,
     40: messages.DutiesReleased,
     41: messages.Able,
+    50: messages.DatabaseReport,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))
@@ -72,6 +73,7 @@ REQUESTS: dict[int, type[requests.OperatorRequest]] = {
     6: requests.FenceRequest,
     7: requests.ForgetRequest,
     12: requests.ServiceRequest,
+    15: requests.AcceptLossRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}

@@ -16,6 +16,8 @@ from types import ModuleType
 from typing import Any
 
 from corolistener import core
+from corolistener.core.model import databases
+from corolistener.core.model.databases import Lineage, Server
 from corolistener.errors import ConfigError
 from corolistener.wire import redact
 
@@ -51,6 +53,8 @@ def pack(value: Any, brief: bool = False) -> Any:
             return value
         case bytes():
             return {"!": "bytes", "v": base64.b64encode(value).decode()}
+        case Server() | Lineage():
+            return {"!": type(value).__name__, "v": databases.dumps(value)}
         case tuple():
             return [pack(each, brief) for each in value]
         case list():
@@ -81,6 +85,10 @@ def unpack(data: Any) -> Any:
     match name:
         case "bytes":
             return base64.b64decode(data["v"])
+        case "Server":
+            return databases.loads(data["v"], Server())
+        case "Lineage":
+            return databases.loads(data["v"], Lineage())
         case "list":
             return list(map(unpack, data["v"]))
         case "set":

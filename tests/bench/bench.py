@@ -233,11 +233,13 @@ CLIENTS = "clients"
 """The part about ports and crowds of clients, which has a cluster of its own too."""
 DATABASE = "database"
 """The part with a cluster of its own, whose nodes run PostgreSQL."""
+POWEROFF = "poweroff"
+"""The part with whole Debian hosts that run PostgreSQL."""
 REPAIRS = "repairs"
 """The part with a cluster of its own, whose service and database are killed."""
 INSTALL = "install"
 """The part with whole Debian hosts."""
-NAMES = (*PARTS, VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, *NODELESS)
+NAMES = (*PARTS, VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF, *NODELESS)
 IDLE_TIMERS = {"token": 1000}
 """The idle figures use the lab's ordinary timers, like a real cluster. All other parts use the tuned timers."""
 
@@ -255,7 +257,7 @@ def wants(names: Sequence[str], part: str) -> bool:
 
 def obstacle(names: Sequence[str]) -> str:
     """Return in one line why this machine cannot run the requested parts, or ''."""
-    nodes = bool(chosen(names)) or any(wants(names, part) for part in (VMS, INSTALL, CLIENTS, DATABASE, REPAIRS))
+    nodes = bool(chosen(names)) or any(wants(names, part) for part in (VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF))
     return (cannot() if nodes else "") or (vms.cannot() if wants(names, VMS) else "")
 
 
@@ -291,6 +293,9 @@ def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -
     if wants(names, DATABASE):
         place.quiet(wait_s, bench.progress)
         bench.figures += database.figures(bench.rounds or (1 if bench.quick else database.ROUNDS), bench.progress)
+    if wants(names, POWEROFF):
+        place.quiet(wait_s, bench.progress)
+        bench.figures += database.poweroff(bench.rounds or (1 if bench.quick else 3), bench.progress)
 
 
 def lines(bench: Bench) -> Iterator[str]:

@@ -1,11 +1,18 @@
 """How long the database accepts no writes after the master's node is killed, and how much of that is PostgreSQL's own work."""
 
 import re
+import subprocess
+import sys
+import tempfile
+import time
 from collections.abc import Callable
+from pathlib import Path
 
 from lab import postgres
 from lab.agents import Power
-from lab.cluster import SEED, Cluster, Node, wait_for
+from lab.cluster import CHECKOUT, SEED, Cluster, Node, wait_for
+from lab.database import test_systemd
+from lab.debian_postgres import LIMIT_S, sql
 from lab.stories import QUICK, noted, settled
 
 from bench import stamps
@@ -16,6 +23,7 @@ NOTE = (
     "Database: times from the logs of the new master and of its PostgreSQL, without fsync. PostgreSQL's promotion lasts from"
     " `received promote request` to `ready to accept connections`. No promotion may begin before the proof."
 )
+POWEROFF_NOTE = "Poweroff: Debian hosts with systemd after `database setup --synchronous`; the commit needs a standby too."
 NAMES = (
     "master killed: quorum callback → database writable",
     "  of which the proof by the fence agent",
@@ -41,6 +49,28 @@ def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
             progress(f"database {number}/{rounds}: writable after {found[-1][0]:.0f} ms")
     columns = zip(NAMES, zip(*found, strict=True), (None, None, None, 100), strict=True)
     return [Figure(name, "ms", values, note=NOTE, median=goal) for name, values, goal in columns]
+
+
+def poweroff(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
+    """Shut the master's host down `rounds` times. Raises LabError, AssertionError."""
+    found = []
+    subprocess.run([CHECKOUT / "scripts/setup", "hosts"], stdout=sys.stderr, check=True)
+    with tempfile.TemporaryDirectory() as directory, Cluster(nodes=0, conf="") as rack:
+        package = Path(subprocess.check_output([CHECKOUT / "scripts/package", directory], text=True).strip())
+        hosts = test_systemd.replicated(rack, package)
+        for number in range(1, rounds + 1):
+            master = test_systemd.successor(hosts)
+            streams = "select count(*) from pg_stat_replication where state = 'streaming'"
+            wait_for(lambda master=master, streams=streams: sql(master, streams) == "2", "both standbys stream", LIMIT_S)
+            begin = time.monotonic()
+            master.run(["systemctl", "poweroff"], check=False)
+            test_systemd.successor([host for host in hosts if host is not master])
+            found.append(time.monotonic() - begin)
+            progress(f"poweroff {number}/{rounds}: writable after {found[-1]:.1f} s")
+            wait_for(lambda master=master: not master.on, "the host is off", LIMIT_S)
+            master.power_down()
+            master.power_on()
+    return [Figure("poweroff of the master → a commit on another node", "s", tuple(found), note=POWEROFF_NOTE, median=5)]
 
 
 def _kill(cluster: Cluster, master: Node) -> Node:

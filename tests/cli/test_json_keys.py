@@ -127,6 +127,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
                 found |= asked(typed, ("plan --lose n3", "plan --lose n1"))
             scene.play(*faults)
             found |= asked(typed, ("-l", "status", "vm list", "vm show web", "node list", "config log"))
+    with simulated(str(root / "run"), "nodes 3 database postgresql commits=1", "boot", "advance 12s"):
+        found |= asked(typed, ("status", "database status"))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own}
     assert found - known == set(), "these keys are missing in the types"

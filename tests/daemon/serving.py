@@ -81,6 +81,7 @@ STATUS: dict[str, Any] = {
     "differences": [],
     "missing_links": [],
     "corosync_stopped": False,
+    "database": None,
     "health": {"duties": [], "paused_by": None, "uplinks": [], "links": []},
     "rolled_back": None,
     "panic": None,

@@ -74,6 +74,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "vm-forget": ({"vm": "fuzz"},),
     "service-pause": ({"on": False},),
     "service-clear": ({},),
+    "database-promote": ({},),
     "maintenance": ({"node": 3, "on": False, "drain": True},),
     "fence": ({"node": NOBODY},),
     "join-token": ({}, {"adds": 16}),

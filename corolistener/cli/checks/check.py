@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import fencing, first_step, host, permissions, ports, vmmanager, vms
+from corolistener.cli.checks import database, fencing, first_step, host, permissions, ports, vmmanager, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.common import health_text, outputs, render, vm_text
@@ -238,34 +238,6 @@ def _service(found: Found) -> Iterator[Finding]:
             yield Finding(ERROR, "service", f"{name}: no program exists at this path, or it is not executable", program)
 
 
-def _database(found: Found) -> Iterator[Finding]:
-    """Check the setup of the service's PostgreSQL server.
-
-    systemd must not start the server at boot, because the server could come up as a second primary.
-    """
-    database = found.settings.database
-    if database.directory is None:
-        return
-    if not os.access(database.hook, os.X_OK):
-        yield Finding(ERROR, "database", "hook: no program exists at this path, or it is not executable", database.hook)
-    if not os.path.exists(database.directory):
-        yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
-    for unit, mend in _starters(database.directory, database.unit).items():
-        if host.enabled(unit):
-            yield Finding(ERROR, "database", f"{unit} starts with the machine: {mend}")
-
-
-def _starters(directory: str, unit: str | None) -> dict[str, str]:
-    """Return the systemd units that could start PostgreSQL at boot, each with instructions on how to prevent this.
-
-    Debian's own unit starts the server unless start.conf contains `manual`.
-    """
-    version, name = Path("/", directory).parts[-2:]
-    own = {unit.removesuffix(".service"): f"`systemctl disable {unit}`"} if unit is not None else {}
-    file = f"/etc/postgresql/{version}/{name}/start.conf"
-    return {**own, f"postgresql@{version}-{name}": f"write `manual` into {file}, then `systemctl daemon-reload`"}
-
-
 def _agents(found: Found) -> Iterator[Finding]:
     """Check the fence agents: the programs can be executed, the nodes exist, and other users cannot read the passwords."""
     settings, known = found.settings, set[int | str]()
@@ -418,7 +390,9 @@ HERE = (
     Check("corosync.conf", _startable, "the resolver"),
     Check("cloud IP", _address),
     Check("service", _service),
-    Check("database", _database, "systemd"),
+    Check("database", database.here, "systemd"),
+    Check("database", database.requirements, "PostgreSQL"),
+    Check("database", database.replication, "the daemon"),
     Check("fence agent", _agents),
     Check("fence agent", fencing.levels),
     Check("fence agent", fencing.coverage, "the daemon"),

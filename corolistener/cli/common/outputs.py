@@ -2,7 +2,7 @@
 
 from corolistener.wire.answers.members import Info, Member, Versions
 from corolistener.wire.answers.programs import Program
-from corolistener.wire.answers.status import FileVersion, RolledBack, Status
+from corolistener.wire.answers.status import Database, FileVersion, RolledBack, Status
 from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
 from corolistener.wire.answers.vms import Carrier, Plan, Refusal, Vm, VmCounts, VmList
 
@@ -219,6 +219,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "incident show": (Report, OBJECT),
     "incident list": (Incidents, OBJECT),
     "journal list": (Journals, OBJECT),
+    "database status": (Database, OBJECT),
     "hooks list": (Hook, ARRAY),
     "replay": (ReplayedStep, LINES),
     "simulate": (Simulated, f"{LINES} Its keys depend on what it reports."),

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from corolistener.cli.common import health_text, render, session, vm_text
+from corolistener.cli.common import database_text, health_text, render, session, vm_text
 from corolistener.cli.common.history_text import when
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.history import times, why_past
@@ -32,6 +32,8 @@ class Facts(NamedTuple):
     cluster: ClusterFacts
     nodes: list[NodeFacts]
     vm: Vm | None
+    database: tuple[str, ...] = ()
+    """The state of the database's servers. It changes all the time, so the history does not have it."""
 
 
 def arguments(parser: Parser) -> None:
@@ -61,8 +63,9 @@ def run(args: argparse.Namespace) -> int:
         facts = Facts(older.filled(ClusterFacts, past.cluster), [older.filled(NodeFacts, each) for each in past.nodes], then)
     else:
         with session.reader(args.config) as daemon:
-            cluster, nodes = overview(daemon.status(), session.summary(daemon)["nodes"])
-        facts = Facts(cluster, nodes, session.vm(args.config, vm) if vm is not None else None)
+            cluster, nodes = overview(status := daemon.status(), session.summary(daemon)["nodes"])
+        found = session.vm(args.config, vm) if vm is not None else None
+        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)))
     for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
@@ -87,6 +90,7 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if status["waits_for"]:
         former = vm_text.enumerated([vm_text.called(names, node) for node in status["waits_for"]])
         yield f"the service will start once it is known to have stopped on {former}"
+    yield from (f"database: {line}" for line in facts.database)
     yield from why_past.last_master(args.config, args.at, status["master"])
 
 

@@ -56,7 +56,7 @@ def arguments(verbs: Any) -> None:
     run.add_argument("name", metavar="NAME", choices=names, help=", ".join(names))
     run.add_argument("call", metavar="VERB", nargs="?", help="a verb from `hooks list` (default: the first verb listed)")
     run.add_argument("--dry-run", action="store_true", help="only print the command, its variables and its input")
-    run.set_defaults(perform=_run)
+    run.set_defaults(perform=call)
 
 
 def _problem(program: str | None) -> str:
@@ -89,7 +89,8 @@ def _list(args: argparse.Namespace) -> int:
     return int(any(problems.values()))
 
 
-def _run(args: argparse.Namespace) -> int:
+def call(args: argparse.Namespace) -> int:
+    """Run the verb `args.call` of the hook `args.name`, and return its exit status."""
     from corolistener.effects.service import service
     from corolistener.host import programs
 

@@ -49,13 +49,14 @@ def taking(
     former: NodeId | None,
     replicas: tuple[str, ...],
     stale: bool,
+    succession: str,
 ) -> TicketedAction:
     """Return the action that takes one duty."""
     match name := duty.name:
         case DutyName.ADDRESS:
             return HoldAddress(ticket, address, until, reason)
         case DutyName.DATABASE:
-            return TakeDatabase(ticket, until, former, replicas, stale, repair=duty.established)
+            return TakeDatabase(ticket, until, former, replicas, stale, duty.established, succession)
         case DutyName.SERVICE:
             return StartService(ticket, until, ports, reason)
         case DutyName.SERVICE_LOCK | DutyName.RELOCATED_LOCK:

@@ -4,6 +4,7 @@ from corolistener.core.fencing import agents, eviction, proofs
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import (
     address,
+    database,
     delegation,
     differences,
     duties,
@@ -259,7 +260,8 @@ def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
         ports, replicas = s.local_file.cluster.ports, standby.replicas(s)
-        action = duty_actions.taking(duty, ticket, until, reason, address, ports, former, replicas, standby.stale(s))
+        known = database.succession(s, now) if duty is s.duties.database else ""
+        action = duty_actions.taking(duty, ticket, until, reason, address, ports, former, replicas, standby.stale(s), known)
     elif duty is s.duties.service and service_limits.overdue(s, now):
         action = KillService(ticket, reason)
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)

@@ -116,6 +116,8 @@ class Standby:
     ticket: Ticket | None = None
     failures: int = 0
     again_at: Instant = Instant(0)
+    doubted_at: Instant = Instant(0)
+    """The earliest time of the next check after a successful one."""
 
     def due(self, primary: NodeId, now: Instant) -> bool:
         """Return whether an action must start now, because the master has changed or the last check is too old."""
@@ -132,11 +134,20 @@ class Standby:
         self.ticket = None
         if outcome.result is Result.DONE:
             self.failures, self.again_at = 0, Instant(now + FOLLOWS_MS)
+            self.doubted_at = Instant(now + timing.pause_ms(4))
         elif outcome.result is Result.SUPERSEDED:
             self.again_at = now
         else:
             self.failures += 1
             self.again_at = Instant(now + timing.pause_ms(self.failures))
+
+    def hurry(self, now: Instant) -> None:
+        """Check at once, because there is a new primary."""
+        self.failures, self.again_at = 0, now
+
+    def doubt(self) -> None:
+        """Shorten the time after a successful check, because the server does not stream well. A back-off stays."""
+        self.again_at = min(self.again_at, self.doubted_at) if not self.failures else self.again_at
 
     def deadline(self) -> Instant | None:
         return self.again_at if self.ticket is None else None

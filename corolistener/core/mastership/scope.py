@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.mastership.database_state import Databases
 from corolistener.core.mastership.duties import Duties
 from corolistener.core.mastership.role import Ability, Delegation, Elected, Holders, Keeper, Role, Standby
 from corolistener.core.vms.scope import VmsScope
@@ -17,5 +18,6 @@ class MastershipScope(VmsScope):
     role: Role
     duties: Duties = field(default_factory=Duties)
     standby: Standby = field(default_factory=Standby)
+    databases: Databases = field(default_factory=Databases)
     delegation: Delegation = field(default_factory=Delegation)
     ability: Ability = field(default_factory=Ability)

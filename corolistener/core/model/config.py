@@ -78,6 +78,14 @@ KILLING_MS = 500
 
 
 @dataclass(frozen=True, slots=True)
+class MaxLag:
+    """What an asynchronous failover may lose: the WAL of the last `ms`, or the last `bytes`. Neither: no limit."""
+
+    ms: int | None = None
+    bytes: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Serving:
     """The settings of the service that runs on the master.
 
@@ -101,6 +109,7 @@ class Serving:
     database_hook: str = ""
     max_restarts: int = 2
     restart_ms: int = 0
+    max_lag: MaxLag = MaxLag(ms=30_000)
 
     @property
     def announced_ms(self) -> int:

@@ -11,6 +11,8 @@ ABSENT = "absent"
 """The node is not a member."""
 UNKNOWN = "unknown"
 """The node is a member, but has reported nothing."""
+UNMANAGED = "not-set-up"
+"""The node's settings name no data directory. It may still have a database."""
 NO_DATA = "no-data"
 COPYING = "copying"
 """The data is being replaced, or that was interrupted. It is unusable."""
@@ -66,6 +68,7 @@ class Server(NamedTuple):
     - `sync`: how many standbys must confirm a commit on this server.
     - `why`: why the last promotion or the last attempt to follow did not succeed.
     - `kept`: how many sets of replaced data wait for an operator.
+    - `refused`: True if the last promotion failed because of this data, so that another node should try.
     """
 
     node: int = 0
@@ -81,6 +84,7 @@ class Server(NamedTuple):
     streams: tuple[Stream, ...] = ()
     why: str = ""
     kept: int = 0
+    refused: bool = False
 
     def bare(self, system: str) -> bool:
         """Return whether the node is known to have no usable copy of the database `system`."""

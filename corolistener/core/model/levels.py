@@ -24,3 +24,5 @@ WATCHING_SINCE = 3
 """The first level that knows `ServiceRequest`, and whose election keeps an unable master if all members are unable."""
 KEEPER_SINCE = 3
 """The first level at which a keeper ends the service of a dead or hung daemon (core/mastership/keeper)."""
+REPORTS_SINCE = 3
+"""The first level that knows `DatabaseReport` and `AcceptLossRequest` (core/mastership/database)."""

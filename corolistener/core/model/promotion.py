@@ -15,6 +15,7 @@ from corolistener.core.model.databases import (
     NO_DATA,
     PRIMARY,
     STARTING,
+    UNMANAGED,
     Lineage,
     Server,
     Succession,
@@ -61,10 +62,15 @@ def decide(me: Server, known: Succession) -> Verdict:
     for each in witnesses[1:]:
         if each.state == PRIMARY and (me.state != PRIMARY or best is not me):
             return Verdict(Step.WAIT, f"the server at {each.address} is still a primary")
-    if not known.overruled and (why := _doubt(best, witnesses, lineage, known)):
+    if not known.overruled and (why := _ambiguity(best, witnesses, lineage) or _doubt(best, witnesses, lineage, known)):
         return Verdict(Step.WAIT, why)
+    return _toward(me, best)
+
+
+def _toward(me: Server, best: Server) -> Verdict:
+    """Return how `me` gets all that `best` has."""
     shared = fork(me.history, best.history)
-    if best is me or (me.position >= best.position and shared >= best.position):
+    if me.history == best.history and me.position >= best.position:
         return Verdict(Step.PROMOTE)
     if me.replayed > shared:
         return Verdict(Step.REFUSE, f"the server at {best.address} has a newer history, from which this server has diverged")
@@ -79,26 +85,33 @@ def next_term(me: Server, known: Succession) -> int:
 
 def identify(me: Server, known: Succession) -> Verdict | None:
     """Return an objection if `me` is not, or may not be, a copy of the cluster's database. The server need not run."""
+    system = known.lineage.system
     if me.state in (NO_DATA, COPYING):
         return Verdict(Step.REFUSE, "this node has no usable copy of the database")
-    system = known.lineage.system
-    rivals = [each for each in known.others if each.system not in ("", me.system) and not each.empty]
-    if system == me.system:
-        return None
-    if system:
-        lost = known.overruled and not any(each.system == system and each.state != FAILED for each in known.others)
-        return None if lost else _foreign(me, system)
-    if rivals and (me.empty or not (known.overruled or any(each.system == me.system for each in known.others))):
-        return _foreign(me, rivals[0].system)
-    unknown = [each for each in known.others if not each.system and each.state != NO_DATA]
-    if me.empty and unknown and not known.overruled and not any(each.system == me.system for each in known.others):
+    if not system:
+        return _first(me, known)
+    lost = known.overruled and not any(each.system == system and each.state != FAILED for each in known.others)
+    return None if system == me.system or lost else _foreign(me, system)
+
+
+def _first(me: Server, known: Succession) -> Verdict | None:
+    """Return an objection to making this database the cluster's, which has none yet."""
+    rival = next((each.system for each in known.others if each.system not in ("", me.system) and not each.empty), "")
+    chosen = known.overruled or me.system in {each.system for each in known.others}
+    if rival and (me.empty or not chosen):
+        return _foreign(me, rival)
+    if me.empty and not chosen and (unknown := list(filter(_unknown, known.others))):
         return Verdict(Step.WAIT, f"this database is empty, and {_names(unknown)} may have the data; {OVERRULE}")
     return None
 
 
+def _unknown(server: Server) -> bool:
+    return not server.system and server.state != NO_DATA
+
+
 def _foreign(me: Server, system: str) -> Verdict:
     what = f"the {'empty ' * me.empty}database here is not the cluster's (system identifier {me.system}, not {system})"
-    return Verdict(Step.REFUSE, f"{what}: all rows would be lost. If no node has them, {OVERRULE}")
+    return Verdict(Step.REFUSE, f"{what}; {OVERRULE} of all rows")
 
 
 def _rank(server: Server, lineage: Lineage) -> tuple[int, bool, int, int]:
@@ -110,28 +123,40 @@ def _has_last_promotion(server: Server, lineage: Lineage) -> bool:
     return bool(lineage.history) and lineage.history[-1] in server.history
 
 
-def _doubt(best: Server, witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> str:
-    """Return why a server with more than `best` may exist; '' if `best` is good enough. `witnesses[0]` is the master's."""
-    tip = best.history[-1]
+def _ambiguity(best: Server, witnesses: Sequence[Server], lineage: Lineage) -> str:
+    """Return why `best` may not be the best of the witnesses. Promotions by other programs have no order."""
     for each in witnesses:
-        siblings = tip not in each.history and each.history[-1] not in best.history
+        siblings = best.history[-1] not in each.history and each.history[-1] not in best.history
         if siblings and _rank(each, lineage)[:2] == _rank(best, lineage)[:2]:
             return f"the histories of {_names([best, each])} have diverged, and it is unknown which is newer; {OVERRULE}"
-    if lineage.history and tip != lineage.history[-1] and _rank(best, lineage)[:2] >= (lineage.history[-1].term, True):
-        lineage = Lineage(sync=lineage.sync)  # the record has missed a promotion
+    return ""
+
+
+def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: Succession) -> str:
+    """Return why a server with more than `best` may exist; '' if `best` is good enough."""
+    lineage = _applicable(recorded, best, witnesses[0])
     missing = [each for each in known.others if each not in witnesses]
-    sync = lineage.sync if lineage.history else max(lineage.sync, witnesses[0].sync)
     complete = known.holding or any(each.node == lineage.node and _has_last_promotion(each, lineage) for each in witnesses)
     # A confirmed commit is on the primary and on `sync` standbys. So any `sync` servers may be missing.
-    holders = [each for each in missing if _may_have_confirmed(each, best.system, lineage)]
-    safe = bool(sync) and (complete or len(holders) <= sync)
+    holders = [] if complete else [each for each in missing if _may_have_confirmed(each, best.system, lineage)]
+    safe = len(holders) <= lineage.sync > 0
     if not known.holding and (awaited := _awaited(missing, best.system, known.waited_ms, safe)):
         return f"waiting for {_names(awaited)}: committed rows may exist only there"
-    if sync and not safe:
+    if lineage.sync and not safe:
         return f"confirmed rows may exist only on {_names(holders)}; {_loss(best, lineage)}; {OVERRULE}"
-    if not lineage.history or (safe and not complete):
-        return ""
-    if not _has_last_promotion(best, lineage):
+    return "" if safe and not complete else _staleness(best, lineage)
+
+
+def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
+    """Return the record, unless it has missed a promotion. Without a record, the master's own setting counts as `sync`."""
+    last = lineage.history[-1] if lineage.history else None
+    if last is None or (best.history[-1] != last and _rank(best, lineage)[:2] >= (last.term, True)):
+        return Lineage(sync=max(lineage.sync, me.sync))
+    return lineage
+
+
+def _staleness(best: Server, lineage: Lineage) -> str:
+    if lineage.history and not _has_last_promotion(best, lineage):
         return f"no server that answers has followed the last primary, node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
     if best.position < lineage.floor:
         return f"no server that answers is within max_lag of node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
@@ -140,13 +165,13 @@ def _doubt(best: Server, witnesses: Sequence[Server], lineage: Lineage, known: S
 
 def _may_have_confirmed(server: Server, system: str, lineage: Lineage) -> bool:
     if not lineage.history:
-        return not server.bare(system)
+        return server.state != UNMANAGED and not server.bare(system)
     return server.node not in lineage.out or not (server.state == ABSENT or server.bare(system))
 
 
 def _awaited(missing: Sequence[Server], system: str, waited_ms: int, safe: bool) -> list[Server]:
     """Return the members whose servers may still answer soon."""
-    coming = [each for each in missing if each.state not in (ABSENT, FAILED) and not each.bare(system)]
+    coming = [each for each in missing if each.state not in (ABSENT, FAILED, UNMANAGED) and not each.bare(system)]
     return [each for each in coming if waited_ms < (STARTING_MS if each.state == STARTING and not safe else SILENT_MS)]
 
 
@@ -156,4 +181,4 @@ def _loss(best: Server, lineage: Lineage) -> str:
 
 
 def _names(servers: Sequence[Server]) -> str:
-    return ", ".join(each.name or each.address or "this node" for each in servers)
+    return ", ".join(each.name or each.address or f"node {each.node}" for each in servers)

@@ -4,11 +4,11 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.ledger import member_reports
-from corolistener.core.mastership import ability, health
+from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model import needs
-from corolistener.core.model.levels import FORGET_SINCE, WATCHING_SINCE
+from corolistener.core.model.levels import FORGET_SINCE, REPORTS_SINCE, WATCHING_SINCE
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators import results
@@ -17,13 +17,14 @@ from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import choices, holds, inputs
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol import commands
-from corolistener.core.protocol.actions import EditVm, Multicast
+from corolistener.core.protocol.actions import Answer, EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
+    AcceptLossRequest,
     FenceRequest,
     FollowedRequest,
     ForgetRequest,
@@ -60,6 +61,13 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if isinstance(event.body, ServiceRequest) and s.group.level < WATCHING_SINCE:
         s.out.do(unknown_to_some(event.request, "watch the service"))
         return
+    if isinstance(event.body, AcceptLossRequest) and s.group.level < REPORTS_SINCE:
+        # Older members cannot read the request. It must still work, or the service could stay down in the middle of an upgrade.
+        accepted = s.role.acting and database.overrulable(s)
+        database.overrule(s, event.by, now)
+        why = "some members run an earlier release, so ask on the master"
+        s.out.do(Answer(event.request, True, "ok", ()) if accepted else Answer(event.request, True, "refused", (("why", why),)))
+        return
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
         s.requests.followed[event.request] = Followed(event.body, Instant(now + event.wait_ms))
     s.requests.asked.send(
@@ -95,6 +103,8 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
             return
     if request == ServiceRequest():
         ability.clear(s)
+    if isinstance(request, AcceptLossRequest):
+        database.overrule(s, message.by, now)
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
@@ -130,7 +140,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Pla
             ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
-        case MoveRequest() | ForgetRequest() | MaintenanceRequest() | FenceRequest() | ServiceRequest():
+        case MoveRequest() | ForgetRequest() | MaintenanceRequest() | FenceRequest() | ServiceRequest() | AcceptLossRequest():
             raise AssertionError(f"only the master handles {message.body}")
         case _:
             assert_never(message.body)
@@ -172,6 +182,10 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
     request = message.body
     if isinstance(request, MaintenanceRequest):
         return _maintained(s, request, message.by), request.node
+    if isinstance(request, AcceptLossRequest):
+        if not database.overrulable(s):
+            raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
+        return EMPTY, s.me
     if isinstance(request, ServiceRequest):
         changes = request.paused not in (None, bool(health.paused_by(s)))
         return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me

@@ -100,6 +100,7 @@ class TakeDatabase:
     `former`: the node that last ran the service; None if that was this node, or if it is unknown. `replicas`: the addresses of
     the other members that have a database replica, possibly with newer data. `stale`: this node has `replication: off`.
     `repair`: this master has had the database already, so the `moved` hook does not run.
+    `succession`: what the rule for a promotion must know (core/model/databases).
     """
 
     ticket: Ticket
@@ -108,6 +109,7 @@ class TakeDatabase:
     replicas: tuple[str, ...] = ()
     stale: bool = False
     repair: bool = False
+    succession: str = ""
 
 
 @dataclass(frozen=True, slots=True)

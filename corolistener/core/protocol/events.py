@@ -198,6 +198,23 @@ class DutyChecked:
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseSeen:
+    """The state of this node's PostgreSQL server, as the JSON text of a `Server`. Sent every few seconds."""
+
+    report: str
+
+
+@dataclass(frozen=True, slots=True)
+class DataReplaced:
+    """The hook has replaced this node's copy of the database. The numbers count what only that copy had; None: unknown.
+    `kept`: where the copy is kept, or ''."""
+
+    transactions: int | None
+    bytes: int | None
+    kept: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class UplinksChanged:
     """The network devices that do not reach the network, each with the reason. Sent at startup and after each change."""
 
@@ -449,6 +466,8 @@ Event = (
     | KeeperActed
     | Probed
     | DutyChecked
+    | DatabaseSeen
+    | DataReplaced
     | UplinksChanged
     | RingLinksChanged
     | CorosyncConfigVersion

@@ -159,6 +159,13 @@ class Able:
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseReport:
+    """The state of the sender's PostgreSQL server, as the JSON text of a `Server` (core/model/databases)."""
+
+    report: str
+
+
+@dataclass(frozen=True, slots=True)
 class Absent:
     """The daemon of `node` was silent or gone for too long. The node counts as lost until it sends a Hello."""
 
@@ -356,6 +363,7 @@ Message = (
     | Released
     | DutiesReleased
     | Able
+    | DatabaseReport
     | Absent
     | Farewell
     | Inventory

@@ -90,8 +90,14 @@ class ServiceRequest:
     paused: bool | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class AcceptLossRequest:
+    """Promote the best database server that answers, although a better one may exist."""
+
+
 OperatorRequest = (
     ServiceRequest
+    | AcceptLossRequest
     | StartRequest
     | StopRequest
     | MoveRequest

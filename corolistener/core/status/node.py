@@ -11,6 +11,7 @@ from corolistener.core.membership.links import broken_pairs
 from corolistener.core.model.config import ConfigId, ProofKind
 from corolistener.core.model.rows import Panic, Version
 from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.status.database import DatabaseStatus, database_of
 from corolistener.core.status.health import HealthStatus, health_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
@@ -141,6 +142,7 @@ class Status:
     held_back_by: tuple[NodeId, ...] = ()
     """The members that keep the view's protocol level low, because they support a lower level than some other member."""
     health: HealthStatus = HealthStatus()
+    database: DatabaseStatus | None = None
 
 
 def status_of(s: StatusScope, now: Instant) -> Status:
@@ -176,6 +178,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         level=group.level if group.peers else None,
         held_back_by=group.held_back_by,
         health=health_of(s),
+        database=database_of(s),
     )
 
 

@@ -35,6 +35,7 @@ from corolistener.effects.ledger.store import Memory
 from corolistener.effects.peer.links import Links
 from corolistener.effects.peer.pull import Pull
 from corolistener.effects.service.checks import Checks
+from corolistener.effects.service.database import DatabaseReports
 from corolistener.effects.service.held import Claim, Held, left
 from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.effects.service.probes import Needs, Probes, directories
@@ -82,8 +83,7 @@ class Node:
         self.left = asyncio.Event()
         self.started_ms = now()
         self._timer: asyncio.TimerHandle | None = None
-        self._running = False
-        self._told_broken = False
+        self._running = self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
         self._status: asyncio.Task[bool] | None = None
@@ -91,6 +91,7 @@ class Node:
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
         facts = settings.database.facts(), settings.facts()
         self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
+        self.database = DatabaseReports(self.service, self.observe)
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
         self.config_file.asking = self.asking
@@ -434,6 +435,7 @@ class Node:
         """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
         self.settings = settings
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
+        self.database.look()
         self.probes.needs = self._needs()
         self._claim()
         self.vms.configure(settings, cluster)

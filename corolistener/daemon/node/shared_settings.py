@@ -16,7 +16,7 @@ KEYS = {
         *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed"),
     ),
     "service": ("unit", "timeout_s", "max_restarts"),
-    "database": ("directory", "port", "user"),
+    "database": ("directory", "port", "user", "max_lag"),
     "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
 }
 

@@ -10,6 +10,7 @@ from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode,
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade
 from corolistener.core.protocol.requests import (
+    AcceptLossRequest,
     FenceRequest,
     FollowedRequest,
     ForgetRequest,
@@ -171,6 +172,11 @@ class Operators:
     async def _clear(self, request: Request) -> Accepted:
         """Make all members forget the failures of their duties, so that they can be master again."""
         return await self._order(request, ServiceRequest())
+
+    @verb("database-promote")
+    async def _accept_loss(self, request: Request) -> Accepted:
+        """Promote the best database server that answers. Refused unless the promotion waits for an operator."""
+        return await self._order(request, AcceptLossRequest())
 
     @verb("maintenance")
     async def _maintenance(self, request: Request) -> Accepted:

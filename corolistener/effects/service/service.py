@@ -9,7 +9,6 @@ kills hooks.
 import asyncio
 import json
 import os
-import re
 import time
 from collections.abc import Callable, Mapping
 from typing import Protocol
@@ -38,7 +37,6 @@ KILL_S = 2.0
 RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
 OUTPUT_MOST = 1000
 """Maximum number of characters of a hook's stderr that are logged. Only the end of longer output is kept."""
-DISCARDED = re.compile(r"discarded transactions=(\w+) bytes=(\w+)")
 UNFIT_S = 600.0
 """How long a failed `follow` is reported as a problem of this node, if no other call follows."""
 NO_REPLICA = (
@@ -97,6 +95,8 @@ class Service:
         self._failed: dict[str, tuple[float, str]] = {}
         self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
         self._mark = {processes.MARK: mark} if mark else {}
+        self.database_ended: Callable[[list[str]], None] = lambda lines: None
+        """Is called with the stderr of the database hook when it has changed something, even if it was cancelled."""
         self._turn = asyncio.Lock()
         self._running = Running()
 
@@ -139,13 +139,17 @@ class Service:
             case TakeDatabase(stale=True):
                 return Outcome(Result.FAILED, NO_REPLICA)
             case TakeDatabase():
-                promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas))
-                if promoted.result is not Result.DONE or action.repair or (self._database and self._programs.moved is None):
-                    return promoted
-                if self._programs.moved is None:
-                    return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
-                more = {"former": action.former, "ring": str(action.until.ring)}
-                return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
+                return await self._take_database(action)
+
+    async def _take_database(self, action: TakeDatabase) -> Outcome:
+        known = {"succession": action.succession} if action.succession else {}
+        promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas), **known)
+        if promoted.result is not Result.DONE or action.repair or (self._database and self._programs.moved is None):
+            return promoted
+        if self._programs.moved is None:
+            return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
+        more: dict[str, Fact] = {"former": action.former, "ring": str(action.until.ring)}
+        return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
 
     async def _about_vms(self, action: RelocateVms | TellPlacements, program: str | None, verb: str) -> Outcome:
         if program is None:
@@ -230,6 +234,11 @@ class Service:
         return self._programs.unit or ""
 
     @property
+    def database(self) -> Mapping[str, str]:
+        """The settings for the database hook; empty without a database."""
+        return self._database
+
+    @property
     def data(self) -> str:
         """The data directory of the database, or ''."""
         return self._database.get("database_directory", "")
@@ -283,8 +292,8 @@ class Service:
         def log(status: int, lines: list[str]) -> None:
             ms, output = round((time.monotonic() - began) * 1000), "\n".join(lines)[-OUTPUT_MOST:]
             self._say("hook-ran", hook=os.path.basename(program), verb=verb, status=status, ms=ms, output=output)
-            for lost in filter(None, map(DISCARDED.fullmatch, lines)):
-                self._say("database-discarded", transactions=lost[1], bytes=lost[2])
+            if "database_hook" in more and verb != "status":
+                self.database_ended(lines)
 
         try:
             hook = await self._running.run(

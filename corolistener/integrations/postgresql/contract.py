@@ -16,6 +16,10 @@ class Failure(Exception):
         self.code = code
 
 
+class Unfit(Failure):
+    """This data cannot become the primary, or cannot be brought up to date by streaming."""
+
+
 def fact(name: str) -> str:
     """Return a value that the daemon has passed, or ''."""
     return os.environ.get(f"COROLISTENER_{name}", "")

@@ -9,6 +9,7 @@
 | DIRECTORY.copied | the data is a copy that has never followed the primary |
 | DIRECTORY.failed | the last start failed |
 | DIRECTORY.why | why the last `promote` or `follow` did not succeed |
+| DIRECTORY.refused | the last `promote` failed because of the data |
 | DIRECTORY.log | the server's log, if there is no unit |
 | DIRECTORY.kept | replaced data |
 """
@@ -61,6 +62,7 @@ class Directory:
     def __init__(self, path: str, unit: str = "", port: str = "5432", user: str = "", password_file: str = "") -> None:
         self.path, self.unit, self.port = os.path.normpath(path), unit, port
         self.user, self.password_file = user, password_file
+        self._lock: int | None = None
         owned = self.path if os.path.exists(self.path) else os.path.dirname(self.path)
         if not os.path.exists(owned):
             raise Failure(f"there is no {owned}: install PostgreSQL, or correct [database] directory")
@@ -89,7 +91,8 @@ class Directory:
         if os.geteuid() != 0:
             yield
             return
-        group, groups = os.getegid(), os.getgroups()
+        group, groups, home = os.getegid(), os.getgroups(), os.environ.get("HOME", "/")
+        os.environ["HOME"] = self.owner.pw_dir  # libpq gives up TLS if it may not look for certificates there
         os.initgroups(self.owner.pw_name, self.owner.pw_gid)
         os.setegid(self.owner.pw_gid)
         os.seteuid(self.owner.pw_uid)
@@ -99,6 +102,7 @@ class Directory:
             os.seteuid(0)
             os.setegid(group)
             os.setgroups(groups)
+            os.environ["HOME"] = home
 
     def privileged(self, work: Callable[[], object]) -> None:
         """Do `work` beside the data. If the owner may not, for example beside a mount point, root does it."""
@@ -141,13 +145,14 @@ class Directory:
         if os.path.lexists(self.beside(suffix)):
             self.privileged(lambda: os.unlink(self.beside(suffix)))
 
-    def write(self, path: str, text: str = "", durable: bool = True) -> None:
+    def write(self, path: str, text: str = "", durable: bool = True, mode: int = 0o600) -> None:
         """Replace a file in one step. It belongs to the owner. Links are not followed."""
         new = f"{path}.new"
         with suppress(FileNotFoundError):
             os.unlink(new)
         with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", errors="surrogateescape") as file:
             os.fchown(file.fileno(), self.owner.pw_uid, self.owner.pw_gid)
+            os.fchmod(file.fileno(), mode)
             file.write(text)
         if durable:
             sync(new)
@@ -159,8 +164,8 @@ class Directory:
         """Lock the data against other calls until this program exits. An operator may run it while the daemon does."""
 
         def work() -> None:
-            descriptor = os.open(self.beside("lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._lock = os.open(self.beside("lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
         try:
             self.privileged(work)
@@ -168,6 +173,11 @@ class Directory:
             raise Failure(f"another call of this program is working on {self.path}", LATER) from None
         if self.marked("before-copy") and not os.path.exists(self.path):  # an earlier release was interrupted during a copy
             self.privileged(lambda: os.rename(self.beside("before-copy"), self.path))
+
+    def unlock(self) -> None:
+        if self._lock is not None:
+            os.close(self._lock)
+            self._lock = None
 
     # -- what the data says without a server
 

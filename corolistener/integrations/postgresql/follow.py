@@ -6,7 +6,7 @@ from corolistener.core.model import databases
 from corolistener.core.model.databases import END, Server, fork
 from corolistener.integrations.postgresql import postmaster, resync, survey, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
-from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact, say
 from corolistener.integrations.postgresql.directory import Directory
 
 
@@ -15,15 +15,8 @@ def follow(data: Directory, anew: bool = False) -> None:
     data.lock()
     if postmaster.writable(data):
         postmaster.stop(data)
-    address, damage = fact("PRIMARY"), ""
     # The server starts before there is a primary, because the master compares it with its own before the promotion.
-    try:
-        if data.version or data.marked("rewinding"):
-            _revive(data)
-    except Failure as error:
-        if not (anew or isinstance(error, postmaster.Damaged) or postmaster.lacks_wal(data)):
-            raise
-        damage = str(error)
+    address, damage = fact("PRIMARY"), _damage(data, anew)
     primary = _primary(data, address)
     system = data.system()
     if not data.cluster_system() or system in ("", primary.system) or anew:
@@ -44,6 +37,18 @@ def follow(data: Directory, anew: bool = False) -> None:
 
 def rejoin(data: Directory) -> None:
     follow(data, anew=True)
+
+
+def _damage(data: Directory, anew: bool) -> str:
+    """Start the server if there is data. Returns why it does not start if new data would help. Otherwise raises Failure."""
+    try:
+        if data.version or data.marked("rewinding"):
+            _revive(data)
+    except Failure as error:
+        if not (anew or isinstance(error, postmaster.Damaged) or postmaster.lacks_wal(data)):
+            raise
+        return str(error)
+    return ""
 
 
 def _revive(data: Directory) -> None:
@@ -95,7 +100,7 @@ def _followed(data: Directory, primary: Server, anew: bool) -> bool:
         if not why:
             try:
                 _stream(data, local, primary)
-            except upstream.Stalled as error:
+            except Unfit as error:
                 me = survey.ask(local, Server()).server  # it may have replayed more meanwhile
                 why = _diverged(data, me, primary) or str(error)
                 _give_up_on_copy(data, why, isinstance(error, upstream.WalRemoved))
@@ -123,7 +128,7 @@ def _stream(data: Directory, local: Link, primary: Server) -> None:
 
     def follows(me: survey.Answer) -> bool:
         if me.server.replayed > fork(me.server.history, primary.history):
-            raise upstream.Stalled("this server has replayed WAL that the primary lacks")
+            raise Unfit("this server has replayed WAL that the primary lacks")
         if me.server.state != databases.STREAMING or me.server.history != primary.history:
             return False
         first.append(me.server.replayed)

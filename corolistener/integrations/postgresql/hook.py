@@ -1,10 +1,11 @@
 """Runs one verb of the database hook. vmmgr_hooks/database describes the contract, and calls `main`."""
 
 import importlib
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 
-from corolistener.integrations.postgresql.contract import USAGE, Failure, say
+from corolistener.integrations.postgresql.contract import USAGE, Failure, Unfit, say
 from corolistener.integrations.postgresql.directory import Directory
 
 MODULES = {
@@ -15,6 +16,7 @@ MODULES = {
     "rejoin": "follow",
     "status": "report",
     "health": "report",
+    "check": "requirements",
 }
 """The module of each verb. Only that module is imported."""
 EXPLAINED = ("promote", "follow", "rejoin")
@@ -40,6 +42,8 @@ def main(words: list[str]) -> int:
 def _load(verb: str) -> Callable[[Directory], None]:
     name = f"{__package__}.{MODULES[verb]}"
     if MODULES[verb] != "demote":
+        if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so psycopg2 is one too
+            sys.path.append("/usr/lib/python3/dist-packages")
         try:
             importlib.import_module("psycopg2")
         except ImportError:
@@ -61,6 +65,8 @@ def _perform(verb: str, work: Callable[[Directory], None], data: Directory) -> N
         if verb in EXPLAINED and "another call" not in str(error):
             with suppress(OSError):
                 data.mark("why", str(error))
+                data.mark("refused") if verb == "promote" and isinstance(error, Unfit) else data.unmark("refused")
         raise
     if verb in EXPLAINED:
+        data.unmark("refused")
         data.unmark("why")

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from corolistener.integrations.postgresql import programs
-from corolistener.integrations.postgresql.contract import LATER, Failure, until
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, until
 from corolistener.integrations.postgresql.directory import Directory, read
 
 START_S = 45
@@ -19,7 +19,7 @@ LOG_TAIL = 1 << 15
 DAMAGE = re.compile(r"PANIC:|startup process \(PID \d+\) (exited|was terminated)|control file|pg_control")
 
 
-class Damaged(Failure):
+class Damaged(Unfit):
     """The server does not start because of its data, not because of its settings or its machine."""
 
 
@@ -80,8 +80,8 @@ def start(data: Directory, within_s: int = START_S) -> None:
     offset = os.path.getsize(log) if os.path.exists(log) else 0
     if running(data) is None:
         said = _launch(data, within_s)
-    elif not until(lambda: not _starting(data), within_s):
-        said = "it is still starting"
+    else:
+        until(lambda: not _starting(data), within_s)
     if running(data) is not None:
         data.unmark("failed")
         if _starting(data):
@@ -89,12 +89,16 @@ def start(data: Directory, within_s: int = START_S) -> None:
         return
     with suppress(OSError):
         data.mark("failed")
-    lines = _tail(log, offset)
+    raise _failure(_tail(log, offset), said or f"see {log}")
+
+
+def _failure(lines: list[str], otherwise: str) -> Failure:
+    """Return why the server has not started, given what it has logged."""
     errors = [line for line in lines if re.search("FATAL:|PANIC:", line) and "the database system is" not in line]
     detail = [line for line in lines if "is a lower setting than on the primary" in line]
-    why = f"the server does not start: {next(iter(detail or errors), said or f'see {log}')}"
+    why = f"the server does not start: {next(iter(detail or errors), otherwise)}"
     damaged = not detail and not any("No space left" in line for line in lines) and any(map(DAMAGE.search, lines))
-    raise Damaged(why) if damaged else Failure(why)
+    return Damaged(why) if damaged else Failure(why)
 
 
 def _starting(data: Directory) -> bool:

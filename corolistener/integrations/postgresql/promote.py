@@ -8,7 +8,7 @@ from corolistener.core.model.databases import Lineage, Server, Succession
 from corolistener.core.model.promotion import Step, Verdict
 from corolistener.integrations.postgresql import postmaster, survey, timelines, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
-from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say, until
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact, say, until
 from corolistener.integrations.postgresql.directory import Directory
 
 PROMOTE_S = 50
@@ -19,11 +19,9 @@ POLLING_S = 3.0
 def promote(data: Directory) -> None:
     """Make the local server the primary. Restarts it if it is dead or hangs. Raises Failure."""
     data.lock()
-    if not data.version and not data.marked("rewinding"):
-        raise Failure(f"there is no database in {data.path}: it gets a copy once another node is the primary")
+    if not data.version:
+        raise Unfit(f"there is no database in {data.path}: it gets a copy once another node is the primary")
     known = _known(data)
-    # Without the core's knowledge, one call must last for the whole wait.
-    patience_s = POLLING_S if fact("SUCCESSION") else promotion.SILENT_MS / 1000 + 1
     if postmaster.running(data) is None and known.lineage.system and not data.marked("rewinding"):
         _obey(promotion.identify(survey.on_disk(data), known))  # a foreign database is not even started
     peers, began, told = _Peers(data, known.others), time.monotonic(), ""
@@ -43,18 +41,26 @@ def promote(data: Directory) -> None:
         if me.state == databases.PRIMARY:  # something else has started it, and it must not accept writes meanwhile
             postmaster.stop(data)
             continue
-        hopeless = verdict.step is Step.REFUSE or not (fact("SUCCESSION") or verdict.why.startswith("waiting"))
-        if hopeless or time.monotonic() > began + patience_s:
+        if time.monotonic() > began + _patience_s(verdict):
             _obey(verdict)
         if told != verdict.why:
             say(told := verdict.why)
         time.sleep(0.1)
 
 
+def _patience_s(verdict: Verdict) -> float:
+    """Return how long one call asks again. Without the core's knowledge, it must last for the whole wait."""
+    if fact("SUCCESSION"):
+        return POLLING_S if verdict.step is Step.WAIT else 0
+    return promotion.SILENT_MS / 1000 + 1 if verdict.why.startswith("waiting") else 0
+
+
 def _known(data: Directory) -> Succession:
     """Return what the core knows. A daemon of an earlier release names only the addresses of the members."""
     members = tuple(Server(address=address) for address in fact("REPLICAS").split())
-    known = databases.loads(fact("SUCCESSION"), Succession(others=()) if fact("SUCCESSION") else Succession(others=members))
+    known = databases.loads(fact("SUCCESSION"), Succession()) if fact("SUCCESSION") else Succession(others=members)
+    if fact("SUCCESSION") and not known.node:
+        raise Failure("COROLISTENER_SUCCESSION cannot be read")
     return known if known.lineage.system else known._replace(lineage=Lineage(data.cluster_system()))
 
 
@@ -68,7 +74,7 @@ def _entitled(me: Server, known: Succession) -> bool:
 
 def _obey(objection: Verdict | None) -> None:
     if objection is not None:
-        raise Failure(objection.why, LATER if objection.step is Step.WAIT else 1)
+        raise Failure(objection.why, LATER) if objection.step is Step.WAIT else Unfit(objection.why)
 
 
 def _revived(data: Directory) -> Link:
@@ -98,7 +104,7 @@ def _settled(data: Directory, local: Link) -> Server:
         me = survey.ask(local, about)
         if me.server.state == databases.PAUSED:
             if "max_" in (why := upstream.paused(data, local)):
-                raise Failure(why)  # a promotion would shut the server down
+                raise Unfit(why)  # a promotion would shut the server down
             local.rows("select pg_wal_replay_resume()")
         elif me.blocked:
             upstream.end_queries(local)

@@ -28,7 +28,7 @@ def replace(data: Directory, primary: Server, me: Server, why: str, rewinding: b
     loss = _loss(data, history, me.position, _shared(history, me, primary))
     rewinding = rewinding and _rewindable(data, history, primary.history)
     # A rewind that discards no commit replaces nothing that a user wrote. Neither does the replacement of an unused copy.
-    keeping = not data.marked("copied") and (loss.transactions != 0 or not rewinding)
+    keeping = bool(loss.transactions) or not (data.marked("copied") or (rewinding and loss.transactions == 0))
     if keeping:
         kept.need_room(data)
     _reachable(data, primary.address)
@@ -142,13 +142,17 @@ def copy(data: Directory, primary: Server) -> None:
     os.chmod(data.path, 0o750 if os.stat(data.path).st_mode & 0o777 == 0o750 else 0o700)
     with Link.remote(data, primary.address) as link:
         locations = [location for (location,) in link.rows(TABLESPACES)] if link.sql else []
-    old = _remember_links(data)
-    wal = old.get("data/pg_wal")
-    for name, path in old.items():
-        if name.startswith("tablespace"):
-            shutil.rmtree(path, ignore_errors=True)
-        else:
-            _clear(path)
+    wal = remove(data)
+    for stage in _fetch(data, primary.address, locations, wal):
+        _unstage(stage)
+    _relink(data)
+    data.mark("copied", durable=True)
+    _release(data, primary)
+    postmaster.start(data)
+
+
+def _fetch(data: Directory, address: str, locations: list[str], wal: str | None) -> list[str]:
+    """Run pg_basebackup. Returns the directories that it has filled."""
     stages = [os.path.join(each, STAGE) for each in (data.path, *locations, *filter(None, [wal]))]
     for location in locations:
         data.make(location)
@@ -158,20 +162,30 @@ def copy(data: Directory, primary: Server) -> None:
     words += [f"--waldir={wal}/{STAGE}"] if wal else []
     # With a slot, pg_basebackup would confirm synchronous commits, which are lost if the copy does not finish.
     words += ["--wal-method=stream", "--no-slot", "--checkpoint=fast", "--no-manifest", "--no-password"]
-    source = conninfo(data, primary.address, tcp_user_timeout="10000", keepalives_idle="5", keepalives_interval="1")
+    source = conninfo(data, address, tcp_user_timeout="10000", keepalives_idle="5", keepalives_interval="1")
     ended = programs.postgresql(data, "pg_basebackup", "--pgdata", stages[0], "--dbname", source, *words)
     if ended.code:
         raise Failure(ended.why)
-    for stage in stages:
-        _unstage(stage)
-    for link_path in (data.inside("pg_wal"), *(data.inside("pg_tblspc", oid) for oid in entries(data.inside("pg_tblspc")))):
-        if os.path.islink(link_path) and (target := os.readlink(link_path)).endswith(f"/{STAGE}"):
-            os.unlink(link_path)
-            os.symlink(os.path.dirname(target), link_path)
-            sync(os.path.dirname(link_path))
-    data.mark("copied", durable=True)
-    _release(data, primary)
-    postmaster.start(data)
+    return stages
+
+
+def _relink(data: Directory) -> None:
+    for link in (data.inside("pg_wal"), *(data.inside("pg_tblspc", oid) for oid in entries(data.inside("pg_tblspc")))):
+        if os.path.islink(link) and (target := os.readlink(link)).endswith(f"/{STAGE}"):
+            os.unlink(link)
+            os.symlink(os.path.dirname(target), link)
+            sync(os.path.dirname(link))
+
+
+def remove(data: Directory) -> str | None:
+    """Remove the data, which must have been kept. Returns the directory to which pg_wal was linked."""
+    places = _remember_links(data)
+    for name, path in places.items():
+        if name.startswith("tablespace"):
+            shutil.rmtree(path, ignore_errors=True)
+        else:
+            _clear(path)
+    return places.get("data/pg_wal")
 
 
 def _clear(path: str) -> None:

@@ -8,7 +8,7 @@ from corolistener.core.model.databases import Server, Stream
 from corolistener.integrations.postgresql import postmaster, timelines
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
 from corolistener.integrations.postgresql.contract import until
-from corolistener.integrations.postgresql.directory import Directory
+from corolistener.integrations.postgresql.directory import Directory, entries
 from corolistener.integrations.postgresql.timelines import position
 
 RECOVERY = """
@@ -77,7 +77,7 @@ def confirmations(names: str, commit: str) -> int:
 def on_disk(data: Directory) -> Server:
     """Return what is known about the local server without a connection."""
     if data.marked("rewinding"):
-        return Server(state=databases.COPYING)
+        return Server(state=databases.COPYING if entries(data.path) else databases.NO_DATA)
     if not data.version:
         return Server(state=databases.NO_DATA)
     if server := postmaster.running(data):

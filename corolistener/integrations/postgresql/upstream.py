@@ -12,7 +12,7 @@ from corolistener.core.model import databases
 from corolistener.core.model.databases import Server
 from corolistener.integrations.postgresql import postmaster, programs, survey, timelines
 from corolistener.integrations.postgresql.connection import ANSWER_S, Link, NoAnswer, conninfo
-from corolistener.integrations.postgresql.contract import LATER, Failure, fact, say
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact, say
 from corolistener.integrations.postgresql.directory import Directory
 
 NUDGE_S = 1.0
@@ -29,11 +29,7 @@ LIMITS = {
 """The settings that must not be lower on a standby than on its primary, by their names in pg_controldata."""
 
 
-class Stalled(Failure):
-    """This data cannot be brought up to date by streaming."""
-
-
-class WalRemoved(Stalled):
+class WalRemoved(Unfit):
     """The other server no longer has the WAL that this server needs next."""
 
 
@@ -44,7 +40,7 @@ def point(data: Directory, address: str, **more: None) -> bool:
 
 
 def attach(data: Directory, local: Link, source: Server, done: Callable[[survey.Answer], bool]) -> None:
-    """Stream from `source` until `done`. Raises Stalled, or another Failure if the data is not the cause."""
+    """Stream from `source` until `done`. Raises Unfit, or another Failure if the data is not the cause."""
     now = survey.ask(local, Server())
     if point(data, source.address) or now.server.history != source.history:
         _reconnect(data, now)
@@ -53,10 +49,7 @@ def attach(data: Directory, local: Link, source: Server, done: Callable[[survey.
     _drop_missing_slot(data, local, source.address)
     progress, since, nudged = (now.server.replayed, now.server.history), time.monotonic(), time.monotonic()
     while not done(now):
-        if now.server.state == databases.PAUSED:
-            raise Failure(paused(data, local))
-        if now.blocked and not now.receiver:
-            end_queries(local)  # the next timeline is streamed only after this one is replayed
+        _unblock(data, local, now)
         if now.blocked or progress != (now.server.replayed, now.server.history):
             progress, since = (now.server.replayed, now.server.history), time.monotonic()
         if time.monotonic() > max(since, nudged) + NUDGE_S:
@@ -67,9 +60,16 @@ def attach(data: Directory, local: Link, source: Server, done: Callable[[survey.
         if time.monotonic() > since + STALLED_S:
             if now.receiver and now.server.position < source.position:
                 raise Failure(f"the server at {source.address} sends nothing", LATER)
-            raise Stalled(f"this server replays nothing of what the server at {source.address} sends")
+            raise Unfit(f"this server replays nothing of what the server at {source.address} sends")
         time.sleep(0.02)
         now = survey.ask(local, Server())
+
+
+def _unblock(data: Directory, local: Link, now: survey.Answer) -> None:
+    if now.server.state == databases.PAUSED:
+        raise Failure(paused(data, local))
+    if now.blocked and not now.receiver:
+        end_queries(local)  # the next timeline is streamed only after this one is replayed
 
 
 def _reconnect(data: Directory, now: survey.Answer) -> None:

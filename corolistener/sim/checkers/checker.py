@@ -14,6 +14,7 @@ from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.broken import BrokenChecker
+from corolistener.sim.checkers.commits import CommitChecker
 from corolistener.sim.checkers.duties import DutyChecker
 from corolistener.sim.checkers.install import InstallChecker
 from corolistener.sim.checkers.lease import LeaseChecker
@@ -48,6 +49,7 @@ RULES: tuple[type[Rule], ...] = (
     MasterChecker,
     ServiceChecker,
     DutyChecker,
+    CommitChecker,
     AgreementChecker,
     LeaseChecker,
     ClaimChecker,

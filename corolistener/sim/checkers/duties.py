@@ -1,5 +1,6 @@
 """Checks that a master repairs a dead duty or hands over in time, leaves a working service alone, and does not flap."""
 
+from corolistener.core.mastership.health import PAUSE
 from corolistener.core.protocol.actions import StartService, TakeDatabase, TicketedAction
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
@@ -113,7 +114,7 @@ class DutyChecker(Rule):
         return owed
 
     def _paused(self, daemon: Daemon) -> bool:
-        return bool(daemon.pump.core.state.replica.ledger.extras)
+        return PAUSE in daemon.pump.core.state.replica.ledger.extras
 
     def _heir(self, master: Daemon) -> NodeId | None:
         """Return a member of a steady majority that could be master, and has had no fault of its duties."""

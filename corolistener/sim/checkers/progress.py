@@ -63,6 +63,8 @@ class ProgressChecker(Rule):
         if any(each.machine.ailments.hinder or each.machine.ailments.died for each in health.members.values()):
             self.retried_at = self.world.heap.now + self.world.options.timing.retry_most_ms
             return  # sim/checkers/duties has the deadlines of repairs
+        if self.world.databases is not None and self.world.databases.may_wait(health.members):
+            return
         times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
         if None not in times:
             free_at = max([health.ready_at(), self.retried_at, *filter(None, times)])

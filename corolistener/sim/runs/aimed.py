@@ -157,12 +157,24 @@ def _ailing(aim: Aim, count: int) -> Iterator[Entry]:
             yield replace(entry, target=f"n{node}")
 
 
+def _database(aim: Aim) -> Iterator[Entry]:
+    """A client writes, while servers, their links and whole nodes fail one after another. Often the master is hit."""
+    dice, now = aim.dice, BEGIN_MS
+    for _ in range(dice.randint(2, 7)):
+        now += aim.delay() // 2
+        name = dice.choice(("server-crashes", "server-broken", "server-cut", "server-cut", "power-off", "power-off", "cut"))
+        name = dice.choice((name,) * 6 + ("all-start-anew", "daemon-killed"))
+        node = f"n{dice.choice(aim.nodes)}"
+        yield replace(aim.fault(now, name), target=dice.choice((node, f"master|{node}")))
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
     "restart": _restart,
     "service": _service,
     "duties": _duties,
+    "database": _database,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -174,7 +186,9 @@ def draw(name: str, seed: int) -> Plan:
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     words = (*dice.choice(FENCING), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
     database = name in ("service", "duties") and dice.random() < 0.4
-    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database))
+    commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
+    database = database or commits is not None
+    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim))]
     ends = BEGIN_MS + dice.choice(FAULTS_MS)
     return Plan(

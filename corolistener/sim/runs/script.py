@@ -81,6 +81,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         timing=Timing(**timing),
         on_takeover=OnTakeover.KEEP if "keep" in words else OnTakeover.SWAP,
         database="database" in words,
+        commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
         quorum=read_quorum(words),
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),

@@ -14,7 +14,7 @@ from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
 from corolistener.sim.corosync.votequorum import QuorumOptions
-from corolistener.sim.faults import daemon, duties, nodelist, service
+from corolistener.sim.faults import daemon, database, duties, nodelist, service
 from corolistener.sim.faults.conditions import CONDITIONS
 from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -127,6 +127,7 @@ class Plan:
             *["keep"] * (o.on_takeover is OnTakeover.KEEP),
             *["database"] * o.database,
             *["postgresql"] * o.serving.promotes,
+            *[f"commits={o.commits}"] * (o.commits is not None),
             *["manager"] * o.serving.relocates,
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
@@ -322,6 +323,7 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
         machine.hung.clear()
         duties.restore(world, node)
         service.restore(world, node)
+        database.restore(world, node)
         if world.vm_world is not None:
             world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
         if not machine.device:

@@ -1,5 +1,7 @@
 """Carries out the actions of a daemon, except those about VMs: when each action ends, and whether it outlives its daemon."""
 
+from collections.abc import Callable
+
 from corolistener.core.protocol.actions import (
     KeepDefinitions,
     KillService,
@@ -15,15 +17,17 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.lanes import LaneKind, lane_kind
 from corolistener.engine.ports import Cancel, Finish
-from corolistener.sim.machine.machines import CONFIG_MS, LATENCY_MS, do, fault_of
+from corolistener.sim.machine.machines import CONFIG_MS, LATENCY_MS, Machine, do, fault_of
 from corolistener.sim.world import corosync_lane, manager
 from corolistener.sim.world.nodes import Daemon
 
 LANE_KINDS: tuple[LaneKind, ...] = ("address", "lock", "service", "config", "store", "corosync")
 
 
-def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
-    """Begin an action. Returns the function that cancels it."""
+def begin(
+    daemon: Daemon, database: Callable[[Machine, TicketedAction], Outcome | None], action: TicketedAction, finish: Finish
+) -> Cancel:
+    """Begin an action. Returns the function that cancels it. `database` is the hook, which returns its failures."""
     daemon.count()
     world, machine, boot = daemon.world, daemon.machine, daemon.machine.boot
     world.tell(machine.id, action)
@@ -39,7 +43,11 @@ def begin(daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         if isinstance(action, corosync_lane.Asked):
             return corosync_lane.carry_out(world, machine.id, action)
         machine.ailments.started = machine.ailments.started if machine.service else world.heap.now
-        outcome = manager.carry_out(world, machine.id, action) or do(machine, action, lambda: world.reload(machine.id))
+        outcome = (
+            manager.carry_out(world, machine.id, action)
+            or database(machine, action)
+            or do(machine, action, lambda: world.reload(machine.id))
+        )
         if file is not None and machine.disk.text != text:
             world.checker.after(machine, action, file)
         return outcome

@@ -68,6 +68,8 @@ class Options:
     quorum: QuorumOptions = field(default_factory=QuorumOptions)
     vms: VmOptions | None = None
     serving: Serving = Serving()
+    commits: int | None = None
+    """If set, the servers have data, a client writes, and this many standbys confirm each commit (sim/world/databases)."""
 
 
 def read_options(words: Sequence[str]) -> VmOptions:

@@ -11,6 +11,7 @@ from corolistener.ids import Instant, NodeId
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.world import actions, corosync_lane, serving
 from corolistener.sim.world.checks import Checks
+from corolistener.sim.world.databases import Databases
 from corolistener.sim.world.keeper import Keeper
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
@@ -34,6 +35,7 @@ class World(Nodes):
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         super().__init__(texts, options, seed)
         self.vm_world: VmWorld | None = None
+        self.databases = Databases(self, options.commits) if options.commits is not None else None
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
 
@@ -53,7 +55,10 @@ class World(Nodes):
         return config if self.vm_world is None else self.vm_world.configured(config)
 
     def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
-        ports: dict[LaneKind, Effect] = {kind: Port(partial(actions.begin, daemon), self.heap) for kind in actions.LANE_KINDS}
+        hook = self.databases.carry_out if self.databases is not None else lambda machine, action: None
+        ports: dict[LaneKind, Effect] = {
+            kind: Port(partial(actions.begin, daemon, hook), self.heap) for kind in actions.LANE_KINDS
+        }
         return ports if self.vm_world is None else ports | self.vm_world.ports(daemon)
 
     def set_deadline(self, node: NodeId, at: Instant) -> None:
@@ -65,6 +70,8 @@ class World(Nodes):
         serving.probe_later(self, daemon.machine.id)
         daemon.stepped = Checks(daemon).follow
         daemon.take(daemon.machine.ailments.uplinks())
+        if self.databases is not None:
+            self.databases.report(daemon.machine.id)
         if daemon.machine.out:  # systemd starts corosync with the daemon
             corosync_lane.start(self, daemon.machine.id)
         if self.vm_world is not None:
@@ -75,6 +82,8 @@ class World(Nodes):
             self.vm_world.daemon_ended(node)
 
     def _powered_off(self, node: NodeId) -> None:
+        if self.databases is not None:
+            self.databases.stopped(node)
         if self.vm_world is not None:
             self.vm_world.power_off(node)
 

@@ -186,6 +186,30 @@ class Health(TypedDict):
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
 
 
+class Replica(TypedDict):
+    """The PostgreSQL server of a node."""
+
+    node: Annotated[int, "Id of the node."]
+    state: Annotated[str, "State of the server.", "cli.common.database_text.STATES"]
+    lag_bytes: Annotated[int | None, "Bytes of the primary's WAL that this standby has not received. Null if unknown."]
+    lag_ms: Annotated[int | None, "For how long the primary is known to have had these bytes. Null if unknown."]
+    why: Annotated[str | None, "Why the server was not promoted, or does not follow the primary. Null if nothing failed."]
+    system: Annotated[str | None, "PostgreSQL's system identifier of the node's data. Null if unknown."]
+    empty: Annotated[bool, "Whether the data is not known as the cluster's database yet, and has no table."]
+    kept: Annotated[int, "How many sets of replaced data the node keeps."]
+
+
+class Database(TypedDict):
+    """The service's database."""
+
+    system: Annotated[str | None, "System identifier of the cluster's database. Null before the first promotion."]
+    primary: Annotated[int | None, "Id of the node whose server is the primary. Null if none is known."]
+    synchronous: Annotated[int, "How many standbys confirm a commit. 0: the replication is asynchronous."]
+    replicas: Annotated[list[Replica], "The servers of the nodes with a replica. They report every 5 seconds."]
+    warnings: Annotated[list[str], "What is wrong with the replication, as human-readable text."]
+    overrulable: Annotated[bool, "Whether the promotion waits for a better server, or for an operator who accepts the loss."]
+
+
 class Status(TypedDict):
     """The state of the cluster, as one node sees it."""
 
@@ -212,6 +236,7 @@ class Status(TypedDict):
     address: Annotated[Address | None, "The cloud IP. Null if none is configured."]
     service: Annotated[Service, "The manager service on this node."]
     health: Annotated[Health, "The state of the master's duties and of the network. The same on every member."]
+    database: Annotated[Database | None, "The PostgreSQL servers. Null if corolistener controls none."]
     locks: Annotated[Locks, "The lock files on this node. True: the file is known to exist and belongs to the daemon."]
     bad_messages: Annotated[int, "How many messages from other nodes could not be decoded."]
     ledger: Annotated[Ledger, "This node's replica of the ledger."]

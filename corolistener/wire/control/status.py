@@ -8,6 +8,7 @@ from corolistener.core.model.config import CloudAddress
 from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
+from corolistener.core.status.database import DatabaseStatus
 from corolistener.core.status.health import HealthStatus
 from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, RolledBack, Status
 from corolistener.core.status.outlook import Outlook
@@ -52,6 +53,7 @@ def status_frame(
         "address": None if cloud is None else _address_frame(cloud, status),
         "service": {"state": _service_state(status)},
         "health": _health_frame(status.health),
+        "database": None if status.database is None else _database_frame(status.database),
         "locks": {"service": duties["service-lock"] is True, "relocated": duties["relocated-lock"] is True},
         "bad_messages": status.bad_messages,
         "ledger": _ledger_frame(status.ledger),
@@ -95,6 +97,29 @@ def _health_frame(health: HealthStatus) -> answers.Health:
             for each in health.uplinks
         ],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in health.links],
+    }
+
+
+def _database_frame(database: DatabaseStatus) -> answers.Database:
+    return {
+        "system": database.system or None,
+        "primary": database.primary,
+        "synchronous": database.sync,
+        "replicas": [
+            {
+                "node": server.node,
+                "state": state,
+                "lag_bytes": lag_bytes,
+                "lag_ms": lag_ms,
+                "why": server.why or None,
+                "system": server.system or None,
+                "empty": server.empty,
+                "kept": server.kept,
+            }
+            for server, state, lag_bytes, lag_ms in database.replicas
+        ],
+        "warnings": list(database.warnings),
+        "overrulable": database.overrulable,
     }
 
 

@@ -1,0 +1,94 @@
+"""Checks the service's PostgreSQL database: each step of `database setup` on this node, and the replication of all nodes."""
+
+import contextlib
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from corolistener.cli.checks import host
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.cli.common import database_text, vm_text
+from corolistener.client import ClientError, connect_to_read
+from corolistener.host.programs import ENVIRONMENT
+from corolistener.host.systemd import systemd
+from corolistener.settings.schema import shipped_hook
+from corolistener.wire.answers.status import Status
+
+HOOK_S = 5.0
+
+
+def here(found: Found) -> Iterator[Finding]:
+    """Check the setup of the service's PostgreSQL server.
+
+    systemd must not start the server at boot, because the server could come up as a second primary.
+    """
+    database = found.settings.database
+    if database.directory is None:
+        return
+    if not os.access(database.hook, os.X_OK):
+        yield Finding(ERROR, "database", "hook: no program exists at this path, or it is not executable", database.hook)
+    if not os.path.exists(database.directory):
+        yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
+    start = Path("/etc/postgresql", *Path("/", database.directory).parts[-2:], "start.conf")
+    if not systemd() and start.is_file() and "auto" in start.read_text(errors="replace").splitlines():
+        yield Finding(ERROR, "database", "the server starts with the machine: write `manual` instead of `auto`", str(start))
+    for unit, mend in _starters(database.directory, database.unit).items():
+        if host.enabled(unit):
+            yield Finding(ERROR, "database", f"{unit} starts with the machine: {mend}")
+
+
+def _starters(directory: str, unit: str | None) -> dict[str, str]:
+    """Return the systemd units that could start PostgreSQL at boot, each with instructions on how to prevent this.
+
+    Debian's own unit starts the server unless start.conf contains `manual`.
+    """
+    version, name = Path("/", directory).parts[-2:]
+    own = {unit.removesuffix(".service"): f"`systemctl disable {unit}`"} if unit is not None else {}
+    file = f"/etc/postgresql/{version}/{name}/start.conf"
+    return {**own, f"postgresql@{version}-{name}": f"write `manual` into {file}, then `systemctl daemon-reload`"}
+
+
+def _status(found: Found) -> Status | None:
+    """Return the daemon's status. Another check reports a daemon that does not answer."""
+    with contextlib.suppress(ClientError), connect_to_read(found.settings.paths.run) as daemon:
+        return daemon.status()
+    return None
+
+
+def requirements(found: Found) -> Iterator[Finding]:
+    """Let the shipped hook check the server's settings and the role. It must act as the owner of the data, which needs root."""
+    database = found.settings.database
+    if database.directory is None or database.hook != shipped_hook("database") or os.geteuid() != 0:
+        return
+    if not os.path.exists(os.path.dirname(database.directory)):
+        return
+    facts = database.facts()
+    if (status := _status(found)) is not None:
+        primary = status["database"]["primary"] if status["database"] else None
+        address = next((node["ip"] for node in status["nodes"] if node["id"] == primary), "")
+        facts |= {"address": status["node"]["address"], "primary": address and (found.settings.facts()["cloud_ip"] or address)}
+    environment = ENVIRONMENT | {f"COROLISTENER_{name.upper()}": value for name, value in facts.items()}
+    words = (database.hook, "check")
+    done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=HOOK_S, check=False)
+    if done.returncode:
+        yield Finding(ERROR, "database", done.stderr.strip().rpartition("\n")[2] or f"the hook ended with {done.returncode}")
+        return
+    yield from (Finding(level, "database", text) for level, text in json.loads(done.stdout))
+
+
+def replication(found: Found) -> Iterator[Finding]:
+    """Report the state and the lag of each server."""
+    status = _status(found)
+    if status is None or (database := status["database"]) is None:
+        return
+    names = vm_text.names_of(status["nodes"])
+    for each in database["replicas"]:
+        unheard = each["state"] == "unknown" and database["primary"] is None
+        level = OK if each["state"] in ("primary", "streaming") else NOTE if unheard else WARNING
+        yield Finding(level, "database", f"{vm_text.called(names, each['node'])}: {database_text.replica(each)}")
+    yield from (Finding(WARNING, "database", warning) for warning in database["warnings"])
+    if database["primary"] is not None and not database["synchronous"] and len(database["replicas"]) > 1:
+        limit = found.settings.database.max_lag
+        yield Finding(NOTE, "database", f"the replication is asynchronous: a failover can lose commits (max_lag is {limit})")

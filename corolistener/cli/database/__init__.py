@@ -1,0 +1,1 @@
+"""The command `database`: the PostgreSQL servers that move with the master."""

@@ -1,0 +1,134 @@
+"""Set up, show and repair the service's PostgreSQL database, whose primary moves with the master."""
+
+import argparse
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from corolistener.cli.common import database_text, render, session, vm_text, waiting
+from corolistener.cli.common.parser import Parser, nearest
+from corolistener.cli.common.waiting import Seen
+from corolistener.core.model.databases import size
+from corolistener.errors import RequestRefused
+from corolistener.integrations.postgresql import kept
+from corolistener.integrations.postgresql.contract import Failure
+from corolistener.integrations.postgresql.directory import Directory
+from corolistener.wire.answers.status import Database, Status
+
+NOT_USED = "corolistener controls no database: `corolistener database setup` sets one up"
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands setup, status, promote, rejoin and kept."""
+    verbs = parser.add_subparsers(dest="action", metavar="setup|status|promote|rejoin|kept", required=True)
+    setup = verbs.add_parser("setup", help="prepare this node's PostgreSQL for replication; run it on every node")
+    setup.add_argument("--directory", metavar="PATH", help="the data directory (default: that of Debian's only cluster)")
+    setup.add_argument("--synchronous", action="store_true", help="make each commit wait for a standby, so that none is lost")
+    setup.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    setup.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    waiting.limit(setup)
+    setup.set_defaults(perform=_setup)
+    status = verbs.add_parser("status", help="show the state and the lag of each server")
+    status.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    status.set_defaults(perform=_status)
+    promote = verbs.add_parser("promote", help="show why no server is promoted, and what would be lost")
+    promote.add_argument("--force", action="store_true", help="accept that loss, and promote the best server that answers")
+    waiting.limit(promote)
+    promote.set_defaults(perform=_promote)
+    rejoin = verbs.add_parser("rejoin", help="on a slave: keep its data aside, and get a new copy from the primary")
+    rejoin.set_defaults(perform=_rejoin)
+    listed = verbs.add_parser("kept", help="list the replaced data that is kept on this node")
+    listed.add_argument("--remove", metavar="NAME", help="delete this set for good")
+    listed.set_defaults(perform=_kept)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return the exit status."""
+    with refusing():
+        status: int = args.perform(args)
+    return status
+
+
+@contextmanager
+def refusing() -> Iterator[None]:
+    """Turn the failures of the work on the data into one line."""
+    try:
+        yield
+    except Failure as error:
+        raise RequestRefused("failed", str(error)) from None
+    except OSError as error:
+        if error.filename is None:
+            raise
+        raise RequestRefused("failed", f"{error.filename}: {error.strerror}") from None
+
+
+def _setup(args: argparse.Namespace) -> int:
+    from corolistener.cli.database import setup
+
+    return setup.run(args)
+
+
+def _ask(args: argparse.Namespace) -> tuple[Status, Database]:
+    with session.reader(args.config) as daemon:
+        status = daemon.status()
+    if status["database"] is None:
+        raise RequestRefused("not-used", NOT_USED)
+    return status, status["database"]
+
+
+def _status(args: argparse.Namespace) -> int:
+    status, database = _ask(args)
+    session.tell_state(status, args.json)
+    print(json.dumps(database, indent=2) if args.json else "\n".join(database_text.lines(status)))
+    return 0
+
+
+def _promote(args: argparse.Namespace) -> int:
+    status, database = _ask(args)
+    print("\n".join(database_text.lines(status)))
+    if not database["overrulable"]:
+        raise RequestRefused("refused", "there is no loss to accept: no promotion is waiting for an operator")
+    if not args.force:
+        raise RequestRefused("unsafe", "bring that node back, or accept the loss with `corolistener database promote --force`")
+    session.request(args.config, "database-promote", {})
+
+    def look() -> Seen:
+        now, found = _ask(args)
+        if found["primary"] is None:
+            return Seen("waiting for the promotion")
+        return Seen(f"{vm_text.called(vm_text.names_of(now['nodes']), found['primary'])} is the primary", 0)
+
+    return waiting.until(args.timeout, look, "`corolistener database status` shows why")
+
+
+def _rejoin(args: argparse.Namespace) -> int:
+    from corolistener.cli.hooks import hook_calls
+
+    return hook_calls.call(argparse.Namespace(config=args.config, name="database", call="rejoin", dry_run=False))
+
+
+def _kept(args: argparse.Namespace) -> int:
+    directory = session.load(args.config).database.directory
+    if directory is None:
+        raise RequestRefused("not-used", NOT_USED)
+    data = Directory(directory)
+    with data.as_owner():
+        sets = {each.name: each for each in kept.listed(data)}
+        if args.remove is None:
+            rows = [_row(each) for each in sets.values()]
+            print(
+                "\n".join(render.table([("name", "own commits", "size", "path", "why"), *rows])) if rows else "nothing is kept"
+            )
+        elif args.remove in sets:
+            shutil.rmtree(sets[args.remove].path)
+            print(f"removed {sets[args.remove].path}")
+        else:
+            hint = nearest(args.remove, sets) or "; `corolistener database kept` lists them"
+            raise RequestRefused("unknown", f"no kept data is named {args.remove[:60]!r}{hint}")
+    return 0
+
+
+def _row(each: kept.Kept) -> tuple[str, ...]:
+    commits = "unknown" if each.transactions is None else str(each.transactions)
+    return each.name, commits, size(kept.bytes_in(each.path)), each.path, each.why

@@ -1,0 +1,239 @@
+"""Keeps the cluster's knowledge of its database: the members' reports, and the ledger's record of the last primary.
+
+The master writes the record. It survives a loss of all power, and tells the next master which servers are stale
+(core/model/promotion). While all standbys keep up, the record does not change, and the ledger is not written.
+"""
+
+from corolistener.core.mastership import ability, replicas
+from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model import databases, promotion
+from corolistener.core.model.databases import Lineage, Server, Succession
+from corolistener.core.model.later import Extra
+from corolistener.core.model.levels import OWNER_SINCE, REPORTS_SINCE
+from corolistener.core.model.rows import EMPTY, Rows
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.events import DatabaseSeen, DataReplaced
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import DatabaseReport
+from corolistener.ids import Instant, NodeId
+
+OVERRULED_MS = 120_000
+"""How long an operator's consent to a loss is valid. The mastership may have to move to the best server first."""
+POSITIONS_MOST = 800
+"""Enough reports of the primary for the longest `max_lag`."""
+STEPS = 1 << 16
+"""More than the views that one ring usually has."""
+
+
+def heard(s: MastershipScope, event: DatabaseSeen | DataReplaced, now: Instant) -> None:
+    """Take in news about this node's server."""
+    _seen(s, event, now) if isinstance(event, DatabaseSeen) else _replaced(s, event)
+
+
+def _seen(s: MastershipScope, event: DatabaseSeen, now: Instant) -> None:
+    """Take in the periodic report about this node's server."""
+    me, state, duty = databases.loads(event.report, Server()), s.databases, s.duties.database
+    _take(s, s.me, me, now)
+    if replicas.primary(s) is me and s.role.acting:
+        if _legitimate(s, me):
+            _note_lineage(s, me, now)
+        _tell_standbys(s, now)
+        if any(each.replayed < me.position for each in me.streams):
+            state.told = None  # the members measure the lag by the times of the reports
+    if me.refused and s.role.acting and duty.failures and not s.duties.paused:
+        state.refused = True
+        ability.give_up(s, duty.name.value, me.why, now)
+    elif state.refused and me.state == databases.STREAMING:
+        state.refused = False
+        ability.forgive(s)
+
+
+def _legitimate(s: MastershipScope, me: Server) -> bool:
+    """Return whether this primary belongs into the record. Debian, or an administrator, may have started any database."""
+    old, tip = replicas.lineage(s), me.history[-1]
+    last = old.history[-1] if old.history else None
+    if last is not None and old.system == me.system and tip.term > last.term:
+        return True  # the action that promoted it may still be running the hook `moved`
+    ours = old.system in ("", me.system) or bool(tip.tag)
+    return s.duties.database.established and ours and not me.empty
+
+
+def delivered(s: MastershipScope, sender: NodeId, message: DatabaseReport, now: Instant) -> None:
+    """Take in another member's report."""
+    if sender != s.me:
+        _take(s, sender, databases.loads(message.report, Server()), now)
+
+
+def _take(s: MastershipScope, node: NodeId, report: Server, now: Instant) -> None:
+    state, before = s.databases, s.databases.reports.get(node, Server())
+    if report.state == databases.PRIMARY and not report.history:  # no hook of ours reports this
+        report = Server()
+    state.reports[node] = report
+    if report is replicas.primary(s):
+        if (before.state, before.history) != (report.state, report.history):
+            state.positions.clear()
+            s.standby.hurry(now)
+        if not state.positions or state.positions[-1][1] != report.position:
+            state.positions.append((now, report.position))
+        if len(state.positions) > POSITIONS_MOST:
+            del state.positions[1]  # the oldest stays, so that a very long lag is not understated
+        state.seen_at, state.overruled_until = now, Instant(0)
+    if node == s.me and any(each.server.node == s.me and each.state != databases.STREAMING for each in replicas.replicas(s)):
+        s.standby.doubt()
+
+
+def _replaced(s: MastershipScope, event: DataReplaced) -> None:
+    """Log that the hook has replaced this node's data, and how many commits only that data had."""
+    count, lost = ("unknown" if each is None else each for each in (event.transactions, event.bytes))
+    if event.transactions != 0:
+        s.out.note(NoteCode.DATABASE_DISCARDED, transactions=count, bytes=lost)
+    if event.kept:
+        s.out.note(NoteCode.DATABASE_KEPT, path=event.kept, transactions=count)
+
+
+def _tell_standbys(s: MastershipScope, now: Instant) -> None:
+    """Log each standby that has not been well in two reports of the primary, and its recovery."""
+    troubled = s.databases.troubled
+    for each in replicas.replicas(s):
+        node = NodeId(each.server.node)
+        key = f"standby-{node}"
+        if each.state in (databases.PRIMARY, databases.STREAMING, databases.ABSENT):
+            troubled.pop(node, None)
+            if s.out.told.pop(key, None) and each.state == databases.STREAMING:
+                s.out.note(NoteCode.REPLICATION_WORKS, node=node)
+        elif now >= troubled.setdefault(node, now) + replicas.LATE_MS or each.state == replicas.LAGGING:
+            s.tell(key, NoteCode.REPLICATION_BROKEN, node=node, state=each.state, why=each.server.why)
+
+
+# -- the record
+
+
+def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
+    """Decide whether the record must change after a report of the primary."""
+    state, old = s.databases, replicas.lineage(s)
+    previous = state.previous if state.previous.history == me.history else Server()
+    others = [each for each in replicas.servers(s) if each.node != s.me]
+    received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
+    idle = frozenset(each.node for each in others if _idle(s, each, me))
+    # An idle node is out once other standbys have all that it may have confirmed.
+    covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
+    out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else ()
+    new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out)))
+    behind = min(received, default=me.position) < _floor(s, me, previous, now)
+    if behind or new._replace(position=old.position, floor=old.floor) != old:
+        state.unrecorded = new
+    state.previous, state.idle = me, idle
+
+
+def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:
+    return set(old.out) if old.history else {each.node for each in others if each.bare(me.system)}
+
+
+def _idle(s: MastershipScope, server: Server, me: Server) -> bool:
+    away = server.state == databases.ABSENT and server.node not in s.group.ring_nodes
+    return replicas.stream_of(me, server) is None and (away or server.bare(me.system))
+
+
+def _floor(s: MastershipScope, me: Server, report: Server, now: Instant) -> int:
+    """Return what a successor must have: all but the last `max_lag`, and all that a standby had in `report`."""
+    limit = s.config.serving.max_lag
+    if limit.ms is not None:
+        allowed = max((position for at, position in s.databases.positions if at <= now - limit.ms), default=0)
+    elif limit.bytes is not None:
+        allowed = me.position - limit.bytes
+    else:
+        return 0
+    names = {each.name[:63] for each in replicas.servers(s)}
+    return max(0, allowed, *(each.replayed for each in report.streams if each.name in names))
+
+
+def next_rows(s: MastershipScope) -> Rows:
+    """Return the change of the record that is due. Level 1 would drop the row."""
+    state, old = s.databases, replicas.lineage(s)
+    if state.unrecorded == old:
+        state.unrecorded = None
+    new = state.unrecorded or old
+    if new.out and (me := replicas.primary(s)) is not None:
+        # A node that returns may confirm commits before the primary's next report.
+        new = new._replace(out=tuple(each.node for each in replicas.servers(s) if each.node in new.out and _idle(s, each, me)))
+        new = new._replace(out=tuple(sorted(new.out)))
+        state.unrecorded = new if state.unrecorded else None
+    if new == old or s.group.level < OWNER_SINCE:
+        return EMPTY
+    return Rows(extras=(Extra(*replicas.RECORD, databases.dumps(new)),))
+
+
+# -- the promotion
+
+
+def succession(s: MastershipScope, now: Instant) -> str:
+    """Return what the hook must know for a promotion; '' without a database."""
+    if not s.config.serving.promotes:
+        return ""
+    state, epoch = s.databases, s.group.epoch
+    state.wanted_since = now if state.wanted_since is None else state.wanted_since
+    state.known = _others(s)
+    others = (each for each in replicas.servers(s) if each.node != s.me)
+    return databases.dumps(
+        Succession(
+            node=s.me,
+            lineage=state.unrecorded or replicas.lineage(s),
+            others=tuple(Server(it.node, it.name, it.address, it.state, it.system, it.empty) for it in others),
+            # The epoch rises with each master. So this term is higher than that of a promotion which nobody has heard of.
+            term=epoch.seq * STEPS + min(epoch.step, STEPS - 1),
+            waited_ms=now - state.wanted_since,
+            holding=s.duties.database.established and replicas.lineage(s).node == s.me,
+            overruled=now < state.overruled_until,
+        )
+    )
+
+
+def _others(s: MastershipScope) -> tuple[tuple[int, str, str], ...]:
+    return tuple((each.node, each.state, each.system) for each in replicas.servers(s) if each.node != s.me)
+
+
+def overrulable(s: MastershipScope) -> bool:
+    """Return whether the master's promotion waits for an operator."""
+    report = s.databases.reports.get(s.elected.master or NodeId(0), Server())
+    return report.state != databases.PRIMARY and promotion.OVERRULE in report.why
+
+
+def overrule(s: MastershipScope, by: str, now: Instant) -> None:
+    """Let the next promotions accept a loss. Every member does this, because another one may have to take over first."""
+    if overrulable(s):
+        s.databases.overruled_until, s.databases.known = Instant(now + OVERRULED_MS), None
+        if s.elected.master == s.me:
+            s.out.note(NoteCode.DATABASE_OVERRULED, by=by, why=s.databases.reports[s.me].why)
+
+
+def proceed(s: MastershipScope, now: Instant) -> None:
+    """Send this node's report if it is news. Retry a promotion at once if another server has changed."""
+    state, duty = s.databases, s.duties.database
+    for node in state.reports.keys() - {*s.group.present, *([s.me] * s.config.serving.promotes)}:
+        del state.reports[node]
+    _adopt(s, now)
+    if not s.role.acting:
+        state.unrecorded, state.previous = None, Server()
+        state.troubled.clear()
+    if not s.role.acting or duty.had is True:
+        state.wanted_since = None
+    elif state.wanted_since is not None and duty.ticket is None and state.known != _others(s):
+        duty.retry_at = now
+    _say(s)
+
+
+def _adopt(s: MastershipScope, now: Instant) -> None:
+    """Take the database if the settings have named it only after this master has started the service."""
+    duty = s.duties.database
+    if s.config.serving.promotes and s.role.acting and duty.had is True and not duty.established:
+        duty.established, duty.had, duty.retry_at = True, None, now
+
+
+def _say(s: MastershipScope) -> None:
+    state = s.databases
+    if s.me in state.reports and s.group.settled and s.me in s.group.peers and s.group.level >= REPORTS_SINCE:
+        me = state.reports[s.me]
+        text = databases.dumps(me._replace(position=0, replayed=0) if me.state == databases.STREAMING else me)
+        if state.told != (s.group.epoch, text):
+            state.told = s.group.epoch, text
+            s.out.do(Multicast(DatabaseReport(text)))

@@ -1,0 +1,60 @@
+"""The state of the database for operators: each server with its lag, and what is wrong."""
+
+from dataclasses import dataclass
+
+from corolistener.core.mastership import database, replicas
+from corolistener.core.mastership.replicas import Replica
+from corolistener.core.model import databases
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId
+
+WELL = (databases.STREAMING, databases.ABSENT)
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseStatus:
+    """`system`: the identifier of the cluster's database, or ''. `sync`: how many standbys confirm a commit."""
+
+    system: str
+    primary: NodeId | None
+    sync: int
+    replicas: tuple[Replica, ...]
+    warnings: tuple[str, ...]
+    overrulable: bool
+
+
+def database_of(s: StatusScope) -> DatabaseStatus | None:
+    """Return the status of the database; None if no member is known to control one."""
+    if not s.config.serving.promotes and not s.databases.reports:
+        return None
+    found, source, lineage = replicas.replicas(s), replicas.primary(s), replicas.lineage(s)
+    sync = source.sync if source is not None else max(lineage.sync, *(each.server.sync for each in found), 0)
+    return DatabaseStatus(
+        system=source.system if source is not None else lineage.system,
+        primary=s.elected.master if source is not None else None,
+        sync=sync,
+        replicas=tuple(found),
+        warnings=_warnings(s, found, sync) if s.quorate else (),
+        overrulable=s.quorate and database.overrulable(s),
+    )
+
+
+def _warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...]:
+    standbys = [each for each in found if each.server.node != s.elected.master]
+    if replicas.primary(s) is None:
+        if s.elected.master in s.databases.reports:
+            return ("the database has no primary",)
+        # A master of an earlier release reports nothing.
+        return _not_well([each for each in standbys if each.state != databases.UNKNOWN])
+    warnings = list(_not_well(standbys))
+    receiving = sum(each.state in (databases.STREAMING, replicas.REPLAY_LAGGING, databases.PAUSED) for each in standbys)
+    if standbys and not receiving and not sync:
+        warnings.append("no standby receives the WAL: new rows exist only on the primary")
+    elif receiving < sync:
+        warnings.append(f"commits hang: they wait for {sync} of the standbys, and {receiving} receive the WAL")
+    return tuple(warnings)
+
+
+def _not_well(standbys: list[Replica]) -> tuple[str, ...]:
+    names = [each.server.name for each in standbys if each.state not in WELL]
+    return (f"the replication to {', '.join(names)} is broken or late",) if names else ()

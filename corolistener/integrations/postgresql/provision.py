@@ -1,0 +1,199 @@
+"""The steps of `corolistener database setup` that concern PostgreSQL. Only the steps that are still needed are planned.
+
+All functions run as the owner of the data (`Directory.as_owner`), and raise Failure.
+"""
+
+import base64
+import hashlib
+import hmac
+import ipaddress
+import os
+import re
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.integrations.postgresql import kept, postmaster, programs, requirements, resync
+from corolistener.integrations.postgresql.connection import Link
+from corolistener.integrations.postgresql.contract import Failure
+from corolistener.integrations.postgresql.directory import Directory, read
+
+ROLE = "corolistener"
+NOTICE = "# Written by `corolistener database setup`."
+ITERATIONS = 4096
+
+
+class Step(NamedTuple):
+    """One change. `text` describes it in the imperative."""
+
+    text: str
+    do: Callable[[], object]
+
+
+class Wanted(NamedTuple):
+    """The input of the setup.
+
+    - `password`: used if there is no password file yet.
+    - `addresses`: the addresses of all nodes.
+    - `joins`: True if the cluster's database is elsewhere, and the local one is empty.
+    - `synchronous`: a value for synchronous_standby_names, or '' to leave it.
+    """
+
+    password: str
+    addresses: Sequence[str]
+    joins: bool
+    synchronous: str
+
+
+def steps(data: Directory, wanted: Wanted) -> list[Step]:
+    """Return what is left to do, in order."""
+    values = _settings(data, wanted.synchronous)
+    found = [*_manual(data), *_password(data, wanted.password), *_access(data, wanted.addresses)]
+    if values:
+        shown = ", ".join(f"{name} = '{value}'" for name, value in values.items())
+        found.append(
+            Step(f"set {shown} in {_own_file(data) or data.inside('postgresql.auto.conf')}", partial(_set, data, values))
+        )
+    if wanted.joins:
+        return [*found, Step(f"move the empty database to {data.beside('kept')}, to get a copy", partial(_set_aside, data))]
+    found += _role(data, wanted.password)
+    if postmaster.running(data) is not None:
+        with Link.local(data) as link:
+            unapplied = set(requirements.lacking(requirements.in_force(link))) - {"wal_keep_size"}
+        if unapplied:
+            found.append(
+                Step("stop the server, which corolistener starts with the new settings", partial(postmaster.stop, data))
+            )
+        elif found:
+            found.append(Step("make the server read its settings", partial(postmaster.reload, data)))
+    return found
+
+
+def _rewrite(data: Directory, path: str, text: str) -> None:
+    """Replace a configuration file, and keep its mode."""
+    path = os.path.realpath(path)
+    mode = os.stat(path).st_mode & 0o777 if os.path.exists(path) else 0o644
+    data.privileged(partial(data.write, path, text, mode=mode))
+
+
+def _manual(data: Directory) -> Iterator[Step]:
+    path = f"{data.debian()}/start.conf"
+    comments = [line for line in read(path).splitlines() if line.startswith("#")]
+
+    def do() -> None:
+        _rewrite(data, path, "\n".join([*comments, "manual", ""]))
+        if data.unit:
+            programs.systemctl("daemon-reload", within_s=None)
+
+    if data.debian() and not re.search(r"(?m)^\s*manual\b", read(path)):
+        yield Step(f"write `manual` into {path}, because only corolistener may start the server", do)
+
+
+def _password(data: Directory, password: str) -> Iterator[Step]:
+    role = data.user.replace("\\", "\\\\").replace(":", "\\:")
+    if not os.path.exists(data.password_file):
+        write = partial(data.write, data.password_file, f"*:*:*:{role}:{password}\n")
+        yield Step(
+            f"write a password, derived from the cluster's key, into {data.password_file}", partial(data.privileged, write)
+        )
+
+
+def _access(data: Directory, addresses: Sequence[str]) -> Iterator[Step]:
+    """A standby reaches the cloud IP from an address that corosync.conf need not list, so `samenet` is needed too."""
+    if not data.version and not data.debian():
+        return  # the file comes with the copy
+    path = requirements.configured(data, "hba_file")
+    role = '"' + data.user.replace('"', '""') + '"'
+    lines = [f"host postgres,replication {role} {each} scram-sha-256" for each in ("samenet", *map(_network, addresses))]
+    text = read(path)
+    if not text:
+        raise Failure(f"{path} cannot be read by the user {data.owner.pw_name}")
+    if missing := [line for line in lines if line not in text.splitlines()]:
+        new = "\n".join([NOTICE, *missing, "", text])  # the first line that matches counts
+        yield Step(f"let the role {data.user} connect from the nodes in {path}", partial(_rewrite, data, path, new))
+
+
+def _network(address: str) -> str:
+    try:
+        return str(ipaddress.ip_network(address))
+    except ValueError:
+        return f'"{address}"'  # a host name
+
+
+def _settings(data: Directory, synchronous: str) -> dict[str, str]:
+    if not data.version and not data.debian():
+        return {}
+    now = {name: requirements.configured(data, name) for name in requirements.SETTINGS}
+    values = {name: requirements.SETTINGS[name].wanted for name in requirements.lacking(now)}
+    if synchronous and not requirements.configured(data, "synchronous_standby_names"):
+        values["synchronous_standby_names"] = synchronous
+    return values
+
+
+def _own_file(data: Directory) -> str:
+    """Return the file for our settings in Debian's conf.d; '' if the server does not read that directory."""
+    included = re.search(r"(?m)^\s*include_dir\s*=?\s*'conf\.d'", read(data.config()))
+    return os.path.join(os.path.dirname(data.config()), "conf.d/corolistener.conf") if included else ""
+
+
+def _set(data: Directory, values: dict[str, str]) -> None:
+    if path := _own_file(data):
+        lines = [line for line in read(path).splitlines() or [NOTICE] if line.partition("=")[0].strip() not in values]
+        _rewrite(data, path, "".join(f"{line}\n" for line in (*lines, *(f"{name} = '{it}'" for name, it in values.items()))))
+    # Without that file, or if a later one overrides it, postgresql.auto.conf has the last word.
+    left = _settings(data, values.get("synchronous_standby_names", ""))
+    if left and data.version:
+        data.configure(**left)
+
+
+def _set_aside(data: Directory) -> None:
+    data.lock()
+    postmaster.stop(data)
+    if not data.empty():
+        raise Failure(f"{data.path} is not empty any more")
+    kept.need_room(data)
+    kept.keep(data, kept.Loss(), "the empty database of the installation", in_place=False)
+    resync.remove(data)
+
+
+def _role(data: Directory, password: str) -> Iterator[Step]:
+    """Standbys get the role from the primary."""
+    if not data.version or data.marked("rewinding") or os.path.exists(data.inside("standby.signal")):
+        return
+    if postmaster.running(data) is not None:
+        with Link.local(data) as link:
+            if link.value("select rolreplication or rolsuper from pg_roles where rolname = %s", data.user):
+                return
+    yield Step(f"create the role {data.user} for replication and pg_rewind", partial(_create, data, password))
+
+
+def _create(data: Directory, derived: str) -> None:
+    entries = [re.split(r"(?<!\\):", line, maxsplit=4) for line in read(data.password_file).splitlines()]
+    stored = [each[4] for each in entries if len(each) == 5 and each[3] in ("*", data.user)]
+    password = re.sub(r"\\(.)", r"\1", stored[0]) if stored else derived
+    role = '"' + data.user.replace('"', '""') + '"'
+    # Before version 15, only a superuser may ask for the checkpoint that pg_rewind needs.
+    rights = "grant pg_checkpoint, pg_read_all_stats to {}" if int(data.version) >= 15 else "alter role {} superuser"
+    create = f"create role {role} login password '{_verifier(password)}'"
+    script = (
+        f"set synchronous_commit = local; do $role$ begin {create}; exception when duplicate_object then null; end $role$;"
+        f" alter role {role} replication; {rights.format(role)};"
+        f" grant execute on function {', '.join(requirements.REWIND_FUNCTIONS)} to {role}"
+    )
+    if postmaster.running(data) is not None:
+        with Link.local(data) as link:
+            link.rows(script)
+        return
+    options = ("-D", data.path, "-c", f"config_file={data.config()}", "-c", "exit_on_error=on")
+    quiet = ("-c", "synchronous_commit=local", "-c", "log_min_error_statement=panic")
+    ended = programs.postgresql(data, "postgres", "--single", *options, *quiet, "postgres", stdin=script + "\n")
+    if ended.code:
+        raise Failure(f"the role cannot be created: {ended.why}")
+
+
+def _verifier(password: str) -> str:
+    """Return the SCRAM verifier (RFC 5802) of a password. The password itself would reach the log with `log_statement`."""
+    salt = os.urandom(16)
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(errors="surrogateescape"), salt, ITERATIONS)
+    keys = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest(), hmac.digest(salted, b"Server Key", "sha256")
+    return "SCRAM-SHA-256${}:{}${}:{}".format(ITERATIONS, *(base64.b64encode(each).decode() for each in (salt, *keys)))

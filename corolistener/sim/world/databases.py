@@ -1,0 +1,179 @@
+"""Simulates the database hook, streaming replication, and a client that commits all the time (`Options.commits`).
+
+The rule for a promotion is the real one (core/model/promotion).
+"""
+
+from collections.abc import Collection
+
+from corolistener.core.model import databases, promotion
+from corolistener.core.model.databases import Branch, Server, Stream, Succession
+from corolistener.core.model.promotion import Step
+from corolistener.core.protocol.actions import FollowDatabase, KillService, StopService, TakeDatabase, TicketedAction
+from corolistener.core.protocol.events import DatabaseSeen, DataReplaced, Outcome, Result
+from corolistener.ids import NodeId
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.machine.postgresql import COMMIT, SYSTEM, Postgres
+from corolistener.sim.world.nodes import Nodes
+
+COMMIT_MS, REPORT_MS = 500, 5000
+REPLAY_MS = (0, 0, 8000)
+
+
+class Databases:
+    """The servers of all machines.
+
+    - `sync`: how many standbys confirm a commit.
+    - `confirmed`: for each branch, the position of the last commit that the client was told of.
+    - `lost`: how many of these commits a promotion has lost without an operator's consent.
+    """
+
+    def __init__(self, world: Nodes, sync: int) -> None:
+        self.world, self.sync, self.lost = world, sync, 0
+        self.servers = {node: Postgres() for node in world.machines}
+        self.confirmed: dict[Branch, int] = {}
+        self._promotions = 0
+        world.heap.after(COMMIT_MS, self._commit)
+        world.heap.after(REPORT_MS, self._report_all)
+
+    def stopped(self, node: NodeId) -> None:
+        self.servers[node].ready_at = None
+        self.world.machines[node].primary = False
+
+    def may_wait(self, working: Collection[NodeId]) -> bool:
+        """Return whether these nodes may lack a confirmed commit, or one of them has a server that does not work."""
+        ailing = any(it.broken or it.cut or it.system != SYSTEM for node, it in self.servers.items() if node in working)
+        return ailing or len(self.servers) - len(working) > self.sync
+
+    def _reaches(self, node: NodeId, other: NodeId) -> bool:
+        machine, servers = self.world.machines[other], self.servers
+        up = machine.powered and not machine.frozen and servers[other].answers(self.world.heap.now)
+        return up and not servers[node].cut and not servers[other].cut and self.world.totem.hears(node, other)
+
+    def _standbys(self, node: NodeId) -> list[NodeId]:
+        """Return the servers that stream from this primary."""
+        near = [other for other in self.servers if other != node and self._reaches(node, other)]
+        ours = [other for other in near if self.servers[other].shared(self.servers[node]) == self.servers[other].position]
+        return [other for other in ours if not self.world.machines[other].primary]
+
+    def _primaries(self) -> list[NodeId]:
+        return [node for node, machine in self.world.machines.items() if machine.primary and not machine.frozen]
+
+    def _commit(self) -> None:
+        for node in self._primaries():
+            server = self.servers[node]
+            server.position, server.empty = server.position + COMMIT, False
+            standbys = [other for other in self._standbys(node) if not self.world.chance.happens(0.3)]
+            for other in standbys:
+                self.servers[other].take(server)
+            if len(standbys) >= self.sync:
+                self.confirmed[server.history[-1]] = server.position
+        self.world.heap.after(COMMIT_MS, self._commit)
+
+    # -- reports
+
+    def _server(self, node: NodeId) -> Server:
+        now = self.world.heap.now
+        if not self.world.machines[node].primary:
+            streams = any(node in self._standbys(each) for each in self._primaries())
+            return (
+                self.servers[node].report(now, databases.STREAMING if streams else databases.STANDBY)._replace(sync=self.sync)
+            )
+        names = {entry.id: entry.name or str(entry.id) for entry in self.world.machines[node].disk.load()[0].nodes}
+        found = tuple(Stream(names.get(it, ""), *[self.servers[it].position] * 2) for it in self._standbys(node))
+        return self.servers[node].report(now, databases.PRIMARY)._replace(sync=self.sync, streams=found)
+
+    def report(self, node: NodeId) -> None:
+        if (daemon := self.world.daemons.get(node)) is not None:
+            daemon.take(DatabaseSeen(databases.dumps(self._server(node))))
+
+    def _report_all(self) -> None:
+        for node in list(self.world.daemons):
+            self.report(node)
+        self.world.heap.after(REPORT_MS, self._report_all)
+
+    # -- the hook
+
+    def carry_out(self, machine: Machine, action: TicketedAction) -> Outcome | None:
+        """Do the hook's part of an action. Returns its outcome unless that is success."""
+        node, server = machine.id, self.servers[machine.id]
+        match action:
+            case TakeDatabase(stale=False):
+                outcome = self._promote(node, databases.loads(action.succession, Succession()))
+                server.refused = outcome is not None and outcome.result is Result.FAILED
+            case FollowDatabase():
+                outcome, server.refused = self._follow(node), False
+            case StopService() | KillService():
+                self._demote(node, isinstance(action, StopService))
+                outcome = None
+            case _:
+                return None
+        server.why = outcome.why if outcome is not None else ""
+        self.world.heap.after(50, lambda: self.report(node))
+        return outcome
+
+    def _start(self, node: NodeId) -> Outcome | None:
+        server, now = self.servers[node], self.world.heap.now
+        if server.ready_at is None and server.broken:
+            return Outcome(Result.FAILED, "the server does not start")
+        if server.ready_at is None and server.system:
+            server.ready_at = now + self.world.chance.vary(*REPLAY_MS)
+        return Outcome(Result.LATER, "the server is replaying its WAL") if server.system and not server.answers(now) else None
+
+    def _demote(self, node: NodeId, cleanly: bool) -> None:
+        if cleanly and self.world.machines[node].primary:
+            for other in self._standbys(node):
+                self.servers[other].take(self.servers[node])
+        elif not cleanly:
+            self.stopped(node)
+
+    def _promote(self, node: NodeId, known: Succession) -> Outcome | None:
+        server = self.servers[node]
+        if failure := self._start(node):
+            return failure
+        known = known._replace(others=tuple(self._asked(node, each) for each in known.others))
+        me = self._server(node)._replace(node=node)
+        verdict = promotion.decide(me, known)
+        if verdict.step is Step.FETCH:
+            server.take(self.servers[NodeId(verdict.source.node)])
+            return self._promote(node, known)
+        if verdict.step is not Step.PROMOTE:
+            return Outcome(Result.LATER if verdict.step is Step.WAIT else Result.FAILED, verdict.why)
+        if me.state != databases.PRIMARY:
+            if lost := server.lacks(self.confirmed):
+                self.world.tell(node, f"is promoted without {lost} confirmed commits")
+                self.lost += 0 if known.overruled else lost
+                self.confirmed.clear()
+            self._promotions += 1
+            timeline, term = server.history[-1].timeline + 1, promotion.next_term(me, known)
+            server.history += (Branch(timeline, server.position, term, f"p{self._promotions}"),)
+        return None
+
+    def _asked(self, node: NodeId, about: Server) -> Server:
+        other = NodeId(about.node)
+        if other not in self.servers or not self._reaches(node, other):
+            return about._replace(history=(), position=0)
+        return self._server(other)._replace(node=other, name=about.name, address=about.address)
+
+    def _follow(self, node: NodeId) -> Outcome | None:
+        server = self.servers[node]
+        self.world.machines[node].primary = False
+        if failure := self._start(node):
+            return failure
+        source = next((self.servers[each] for each in self._primaries() if self._reaches(node, each)), None)
+        if source is None:
+            return Outcome(Result.LATER, "the primary does not answer")
+        if server.system not in ("", source.system):
+            return Outcome(Result.FAILED, "it contains another database")
+        own = (server.position - server.shared(source)) // COMMIT if server.system else 0
+        if own and (daemon := self.world.daemons.get(node)) is not None:
+            replaced = DataReplaced(own, own * COMMIT, "/kept")
+            self.world.heap.after(0, lambda: daemon.take(replaced))
+        server.take(source)
+        server.ready_at = self.world.heap.now
+        return None
+
+    def reinstall(self, node: NodeId, empty: bool) -> None:
+        """Replace a node's data: by the empty database of an installation, or by nothing."""
+        self.stopped(node)
+        system = f"9{node}" if empty else ""
+        self.servers[node] = Postgres(system=system, empty=empty, cut=self.servers[node].cut)

@@ -1,0 +1,290 @@
+"""What PostgreSQL really does, with Debian's layout and settings, and what the hook makes of it. No daemon runs."""
+
+import json
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from lab import debian_postgres as debian
+from lab.cluster import Node, wait_for
+from lab.conftest import MakeCluster
+from lab.debian_postgres import DATA, ETC, LIMIT_S, configure, count, hook, kept, owner, sql
+
+LATER = 75
+Replicated = Callable[..., list[Node]]
+
+
+@pytest.fixture
+def replicated(make_cluster: MakeCluster) -> Replicated:
+    """Make nodes of which the first has the primary, with these settings beyond Debian's."""
+
+    def make(settings: str = "", nodes: int = 3, follow: bool = True) -> list[Node]:
+        made = list(make_cluster(corosync=False, nodes=nodes).nodes)
+        debian.by_hand(made, settings)
+        hook(made[0], "promote")
+        for node in made[1:] if follow else ():
+            hook(node, "follow", primary=made[0].address)
+        return made
+
+    return make
+
+
+def has(node: Node, rows: int, table: str = "rows") -> None:
+    wait_for(lambda: count(node, table) == str(rows), f"{node.name} has {rows} rows", LIMIT_S, 0.2)
+
+
+def insert(node: Node, rows: int) -> None:
+    """Commit this many rows, one by one."""
+    sql(node, f"do $$ begin for n in 1..{rows} loop insert into rows values (n); commit; end loop; end $$")
+
+
+def succession(me: Node, *others: Node, **more: Any) -> dict[str, Any]:
+    return {"node": me.nodeid, "others": [{"node": it.nodeid, "name": it.name, "address": it.address} for it in others], **more}
+
+
+def started(node: Node) -> str:
+    return sql(node, "select pg_postmaster_start_time()")
+
+
+def diverge(old: Node, new: Node, rows: int) -> None:
+    """The primary `old` commits rows that no standby gets, and loses power. `new` is promoted, and `old` boots."""
+    old.cut()
+    insert(old, rows)
+    old.power_off()
+    hook(new, "promote")
+    old.power_on()
+    old.heal()
+
+
+def rows_kept(node: Node, path: str, table: str = "rows") -> str:
+    """Start a server on kept data, as docs/database.md says, and count the rows."""
+    pg_ctl = f"/usr/lib/postgresql/{debian.VERSION}/bin/pg_ctl -D {path}/data -s"
+    options = f"-c config_file={ETC}/postgresql.conf -c data_directory={path}/data -c port=5433 -c primary_conninfo="
+    owner(node, f"{pg_ctl} start -l /tmp/kept.log -o '{options} -c external_pid_file=/tmp/kept.pid -c listen_addresses='")
+    found = owner(node, f"psql -XAtp 5433 -c 'select count(*) from {table}'")
+    owner(node, f"{pg_ctl} stop")
+    return found
+
+
+def test_the_server_reads_the_key_that_only_the_group_ssl_cert_can_read(replicated: Replicated) -> None:
+    n1, _ = replicated(nodes=2)
+    assert sql(n1, "select bool_and(ssl) from pg_stat_ssl join pg_stat_replication using (pid)") == "t"
+
+
+def test_a_restarted_standby_is_not_believed_before_it_has_read_its_wal(replicated: Replicated) -> None:
+    n1, n2, n3 = replicated("synchronous_standby_names = 'any 1 (*)'")
+    hook(n3, "kill")
+    configure(n2, "recovery_min_apply_delay = 1h")  # the replay takes as long as the test wants
+    insert(n1, 100)
+    n1.power_off()
+    hook(n2, "kill")
+    hook(n2, "demote")
+    has(n2, 0)
+    assert "waiting for n2" in hook(n3, "promote", LATER, succession=succession(n3, n2))
+    configure(n2, "recovery_min_apply_delay = 0")
+    has(n2, 100)
+    hook(n3, "promote", succession=succession(n3, n2))
+    assert count(n3) == "100"
+
+
+def test_an_asynchronous_promotion_waits_for_a_server_that_replays_after_a_power_loss(replicated: Replicated) -> None:
+    n1, n2, n3 = replicated()
+    hook(n3, "kill")
+    insert(n1, 50)
+    has(n2, 50)
+    n1.power_off()
+    hook(n2, "kill")
+    starting = succession(n3, n2, waited_ms=60_000)
+    starting["others"][0]["state"] = "starting"
+    assert "waiting for n2" in hook(n3, "promote", LATER, succession=starting)
+    hook(n2, "demote")
+    has(n2, 50)
+    hook(n3, "promote", succession=starting)
+    assert count(n3) == "50"
+
+
+def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(replicated: Replicated) -> None:
+    n1, n2, n3 = replicated()
+    hook(n1, "demote")
+    hook(n1, "kill")
+    hook(n3, "promote", succession=succession(n3, term=10))
+    insert(n3, 500)
+    hook(n3, "kill")
+    hook(n2, "promote", succession=succession(n2, term=11))
+    insert(n2, 3)
+    for node, rows in ((n2, 3), (n3, 500)):
+        hook(node, "demote")
+        has(node, rows)
+        assert json.loads(hook(node, "status", 3))["timeline"] == 3
+    assert "has a newer history" in hook(n3, "promote", 1, succession=succession(n3, n2, term=12))
+    assert (count(n2), count(n3), kept(n3)) == ("3", "500", []), "a promotion replaces nothing"
+    hook(n2, "promote", succession=succession(n2, n3, term=12))
+    assert "discarded transactions=500 " in hook(n3, "follow", primary=n2.address)
+    has(n3, 3)
+    assert rows_kept(n3, *kept(n3)) == "500"
+
+
+def test_a_standby_does_not_follow_a_stale_primary_that_debian_has_started(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2)
+    hook(n1, "kill")
+    hook(n2, "promote")
+    insert(n2, 5)
+    hook(n2, "demote")
+    debian.control(n1, "start")
+    assert "has missed the last promotion" in hook(n2, "follow", LATER, primary=n1.address)
+    assert (count(n2), kept(n2)) == ("5", [])
+
+
+@pytest.mark.parametrize("fault", ["killed", "hangs", "stopped by a package update"])
+def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(replicated: Replicated, fault: str) -> None:
+    n1, n2 = replicated(nodes=2)
+    insert(n1, 5)
+    assert (hook(n1, "health"), hook(n2, "health", 3)) == ("", "the server is a standby")
+    pid = n1.path(f"{DATA}/postmaster.pid").read_text().split()[0]
+    if fault == "hangs":
+        n1.run(["sh", "-c", f"kill -STOP {pid} $(ps -o pid= --ppid {pid})"])
+        assert "no answer within" in hook(n1, "health", 1)
+        assert json.loads(hook(n1, "status"))["role"] == "primary", "it may wake up and accept writes"
+    else:
+        n1.run(["kill", "-KILL", pid]) if fault == "killed" else debian.control(n1, "stop")
+        wait_for(lambda: n1.run(["test", "-e", f"/proc/{pid}/cwd"], check=False).returncode, "the server has ended")
+        assert hook(n1, "health", 3) == "the server is not running"
+    hook(n1, "promote", succession=succession(n1, n2, holding=True))
+    hook(n1, "health")
+    insert(n1, 1)
+    hook(n2, "follow", primary=n1.address)
+    has(n2, 6)
+    assert kept(n2) == []
+
+
+@pytest.mark.parametrize(("settings", "way"), [("", "a new copy is made"), ("wal_log_hints = on", "pg_rewind has removed")])
+def test_the_commits_of_a_former_primary_are_counted_and_kept(replicated: Replicated, settings: str, way: str) -> None:
+    n1, n2 = replicated(settings, nodes=2)
+    sql(n2, "alter system set primary_slot_name = 'of_n2'")
+    diverge(n1, n2, 7)
+    said = hook(n1, "follow", primary=n2.address)
+    assert way in said
+    assert "discarded transactions=7 " in said
+    [path] = kept(n1)
+    assert f"kept transactions=7 path={path}" in said
+    assert sql(n1, "select sender_host, slot_name from pg_stat_wal_receiver") == f"{n2.address}|", "not n2's settings"
+    assert rows_kept(n1, path) == "7"
+    insert(n2, 2)
+    has(n1, 2)
+
+
+def test_a_standby_whose_wal_is_gone_gets_a_copy_and_one_that_is_refused_does_not(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2)
+    hook(n2, "kill")
+    for _ in range(2):
+        sql(n1, "insert into rows values (1); select pg_switch_wal()")
+        sql(n1, "checkpoint")
+    rules = n1.path(f"{ETC}/pg_hba.conf").read_text()
+    debian.allow(n1, "host replication all all reject")
+    assert "pg_hba.conf rejects replication" in hook(n2, "follow", 1, primary=n1.address)
+    assert kept(n2) == []
+    n1.path(f"{ETC}/pg_hba.conf").write_text(rules)
+    sql(n1, "select pg_reload_conf(), pg_sleep(0.2)")
+    said = hook(n2, "follow", primary=n1.address)
+    assert "raise wal_keep_size" in said
+    assert "kept transactions=0" in said
+    assert "discarded" not in said
+    has(n2, 2)
+
+
+def test_a_standby_with_a_slot_follows_a_new_primary_that_lacks_the_slot(replicated: Replicated) -> None:
+    n1, n2, n3 = replicated()
+    sql(n1, "select pg_create_physical_replication_slot('of_n3')")
+    configure(n3, "primary_slot_name = 'of_n3'")
+    hook(n3, "follow", primary=n1.address)
+    wait_for(lambda: sql(n1, "select active from pg_replication_slots") == "t", "n3 uses its slot", LIMIT_S)
+    hook(n1, "demote")
+    hook(n2, "promote", replicas=n3.address)
+    assert "has no slot of_n3" in hook(n3, "follow", primary=n2.address)
+    insert(n2, 1)
+    has(n3, 1)
+    assert kept(n3) == []
+
+
+def test_a_query_that_holds_the_replay_is_no_divergence_and_delays_no_promotion(replicated: Replicated) -> None:
+    n1, n2 = replicated("max_standby_streaming_delay = -1", nodes=2)  # Debian's 30 s, without the race against them
+    since = started(n2)
+    query = ["runuser", "-u", "postgres", "--", "psql", "-c", "select pg_sleep(3600) from (select count(*) from rows) it"]
+    n2.popen(query, stderr=subprocess.DEVNULL, cwd="/")
+    wait_for(lambda: sql(n2, "select 1 from pg_stat_activity where wait_event = 'PgSleep'"), "the query runs", LIMIT_S)
+    sql(n1, "truncate rows; insert into rows values (1)")
+    wait_for(lambda: sql(n2, "select 1 from pg_stat_activity where wait_event_type = 'Lock'"), "the replay waits", LIMIT_S)
+    assert hook(n2, "follow", primary=n1.address) == ""
+    hook(n1, "demote")
+    assert "a query held up the replay" in hook(n2, "promote")
+    assert (count(n2), started(n2), kept(n2)) == ("1", since, [])
+
+
+def test_a_setting_that_was_raised_only_on_the_primary_is_named(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2)
+    configure(n1, "max_connections = 150")
+    hook(n1, "demote")
+    hook(n1, "promote")
+    insert(n1, 1)
+    assert "max_connections is 100 here and 150 on the primary" in hook(n2, "follow", 1, primary=n1.address)
+    assert json.loads(hook(n2, "status", 3, report="1"))["server"]["state"] == "paused"
+    assert "max_connections is 100" in hook(n2, "promote", 1)
+    hook(n2, "kill")
+    assert "max_connections" in hook(n2, "follow", 1, primary=n1.address)
+    configure(n2, "max_connections = 150")
+    hook(n2, "kill")
+    hook(n2, "follow", primary=n1.address)
+    has(n2, 1)
+    assert kept(n2) == []
+
+
+@pytest.mark.parametrize("settings", ["", "wal_log_hints = on"])
+def test_a_tablespace_a_mount_point_and_a_linked_wal_stay_where_they_are(replicated: Replicated, settings: str) -> None:
+    n1, n2 = replicated(settings, nodes=2)
+    for node in (n1, n2):
+        owner(node, "mkdir -m 700 /var/lib/postgresql/fast")
+    sql(n1, "create tablespace fast location '/var/lib/postgresql/fast'")
+    sql(n1, "alter table rows set tablespace fast")
+    insert(n1, 1)
+    has(n2, 1)
+    diverge(n1, n2, 4)
+    owner(n1, f"mv {DATA}/pg_wal /var/lib/postgresql/wal; ln -s /var/lib/postgresql/wal {DATA}/pg_wal")
+    n1.run(["sh", "-c", f"mount --bind {DATA} {DATA}; mkdir -m 700 /var/lib/postgresql/fast/lost+found"])
+    assert "discarded transactions=4 " in hook(n1, "follow", primary=n2.address)
+    assert hook(n1, "follow", primary=n2.address) == ""
+    links = owner(n1, f"mountpoint {DATA}; readlink {DATA}/pg_wal {DATA}/pg_tblspc/*").splitlines()
+    assert links[1:] == ["/var/lib/postgresql/wal", "/var/lib/postgresql/fast"]
+    assert rows_kept(n1, *kept(n1)) == "5"
+    insert(n2, 1)
+    has(n1, 2)
+
+
+def test_the_real_error_of_a_copy_is_shown_and_the_next_copy_works(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2, follow=False)
+    n1.run(["install", "-m", "600", "/dev/null", f"{DATA}/of-root"])
+    assert 'could not open file "./of-root": Permission denied' in hook(n2, "follow", 1, primary=n1.address).splitlines()[-1]
+    hook(n2, "promote", 1)
+    n1.path(f"{DATA}/of-root").unlink()
+    hook(n2, "follow", primary=n1.address)
+    assert (count(n2), kept(n2)) == ("0", [])
+
+
+def test_without_room_to_keep_the_data_nothing_is_replaced(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2)
+    diverge(n1, n2, 3)
+    n1.run(["sh", "-c", f"mkdir {DATA}.kept; mount -t tmpfs -o size=8m,uid=postgres small {DATA}.kept"])
+    assert "make room" in hook(n1, "follow", 1, primary=n2.address)
+    assert count(n1) == "3"
+    n1.run(["mount", "-o", "remount,size=1g", f"{DATA}.kept"])
+    assert "kept transactions=3" in hook(n1, "follow", primary=n2.address)
+    assert count(n1) == "0"
+
+
+def test_a_server_that_does_not_start_because_of_its_settings_keeps_its_data(replicated: Replicated) -> None:
+    n1, n2 = replicated(nodes=2)
+    hook(n2, "kill")
+    n2.run(["chmod", "600", "/etc/ssl/private/ssl-cert-snakeoil.key"])
+    assert "ssl-cert-snakeoil.key" in hook(n2, "follow", 1, primary=n1.address)
+    assert (json.loads(hook(n2, "status", 3, report="1"))["server"]["state"], kept(n2)) == ("failed", [])

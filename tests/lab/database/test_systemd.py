@@ -1,0 +1,61 @@
+"""The database on whole Debian hosts: from the packages, with Debian's unit for PostgreSQL."""
+
+from pathlib import Path
+
+import pytest
+
+from lab import debian_postgres as debian
+from lab.cluster import Cluster, Host, wait_for
+from lab.debian_postgres import LIMIT_S, count, sql
+from lab.host import ROOT
+from lab.install.test_install import CLOUD_IP, commands, install, invitation
+
+UNIT = f"postgresql@{debian.VERSION}-main.service"
+pytestmark = pytest.mark.hosts
+
+
+def replicated(rack: Cluster, package: Path) -> list[Host]:
+    """Make a cluster of three hosts with a synchronous database, as the manual says. The first is the master."""
+    hosts = rack.add_hosts(3, "postgresql")
+    for host in hosts:
+        host.run(["pg_dropcluster", "--stop", debian.VERSION, "main"])  # each real installation has its own identifier
+        host.run(["pg_createcluster", "--start", debian.VERSION, "main", "--", "--no-sync"])
+        install(host, package)
+    words, token = invitation(hosts[0].run(next(each for each in commands() if "init --yes" in each).split()).stdout)
+    for host in hosts[1:]:
+        host.run(words, input=token)
+    wait_for(lambda: hosts[0].holds(CLOUD_IP), "the master holds the address", LIMIT_S)
+    sql(hosts[0], "create table rows as select 1 n")
+    for host in hosts:
+        host.run(["corolistener", "database", "setup", "--synchronous"], timeout=LIMIT_S)
+    return hosts
+
+
+def successor(hosts: list[Host]) -> Host:
+    """Wait until one of these hosts has committed a row."""
+    insert = "insert into rows values (2) returning n"
+    found: Host = wait_for(lambda: next((it for it in hosts if sql(it, insert, check=False)), None), "a new primary", LIMIT_S)
+    return found
+
+
+def test_a_package_update_and_a_poweroff_of_the_master(rack: Cluster, package: Path) -> None:
+    if not ROOT.with_name("postgresql").is_dir():
+        pytest.skip("no hosts with PostgreSQL: run scripts/setup hosts")
+    first, *others = hosts = replicated(rack, package)
+    assert "error    database" not in first.run(["corolistener", "check"], check=False).stdout
+    for host in hosts:  # an update stops all clusters, and starts only those that are marked `auto`
+        host.run(["systemctl", "stop", UNIT])
+    assert successor(hosts) is first
+    wait_for(lambda: all(count(host) == "2" for host in hosts), "all servers run again", LIMIT_S)
+    assert {host.show(UNIT, "ActiveState")["ActiveState"] for host in hosts} == {"active"}
+
+    first.run(["systemctl", "poweroff"], check=False)
+    assert count(successor(others)) == "3"
+    wait_for(lambda: not first.on, "the host is off", LIMIT_S)
+    first.power_down()
+    first.power_on()
+    wait_for(lambda: count(first) == "3", "the former master follows", LIMIT_S)
+    said = first.run(["sh", "-c", "cat /var/log/corolistener.log; journalctl -u corolistener"], check=False).stdout
+    assert "the machine is shutting down" in said, "the hook has not waited for a start that systemd refuses"
+    assert "service-killed" not in said
+    assert first.run(["corolistener", "database", "kept"]).stdout == "nothing is kept\n"
