@@ -1,6 +1,7 @@
 """PostgreSQL on the nodes of the lab as Debian installs it: pg_createcluster's layout and settings, with TLS and fsync."""
 
 import json
+import re
 import subprocess
 from collections.abc import Sequence
 from typing import Any
@@ -115,6 +116,11 @@ def hook(node: Node, verb: str, status: int = 0, **facts: Any) -> str:
     done = node.run([HOOK, verb], env=environment(node, **facts), check=False, timeout=LIMIT_S)
     assert done.returncode == status, f"{node.name}: {verb}: exit {done.returncode}: {done.stderr}"
     return (done.stderr or done.stdout).strip()
+
+
+def discarded(said: str) -> int:
+    """Return the number of commits that the hook or the log reports as lost. Autovacuum's commits count too."""
+    return int(re.findall(r"discarded transactions=(\d+) ", said)[-1])
 
 
 def kept(node: Machine) -> list[str]:

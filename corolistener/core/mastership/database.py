@@ -172,7 +172,7 @@ def succession(s: MastershipScope, now: Instant) -> str:
         return ""
     state, epoch = s.databases, s.group.epoch
     state.wanted_since = now if state.wanted_since is None else state.wanted_since
-    state.known = _others(s)
+    state.known = _states(s)
     others = (each for each in replicas.servers(s) if each.node != s.me)
     return databases.dumps(
         Succession(
@@ -188,8 +188,8 @@ def succession(s: MastershipScope, now: Instant) -> str:
     )
 
 
-def _others(s: MastershipScope) -> tuple[tuple[int, str, str], ...]:
-    return tuple((each.node, each.state, each.system) for each in replicas.servers(s) if each.node != s.me)
+def _states(s: MastershipScope) -> tuple[tuple[int, str, str], ...]:
+    return tuple((each.node, each.state, each.system) for each in replicas.servers(s))
 
 
 def overrulable(s: MastershipScope) -> bool:
@@ -207,7 +207,7 @@ def overrule(s: MastershipScope, by: str, now: Instant) -> None:
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
-    """Send this node's report if it is news. Retry a promotion at once if another server has changed."""
+    """Send this node's report if it is news. Retry a promotion at once if a server has changed."""
     state, duty = s.databases, s.duties.database
     for node in state.reports.keys() - {*s.group.present, *([s.me] * s.config.serving.promotes)}:
         del state.reports[node]
@@ -217,7 +217,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         state.troubled.clear()
     if not s.role.acting or duty.had is True:
         state.wanted_since = None
-    elif state.wanted_since is not None and duty.ticket is None and state.known != _others(s):
+    elif state.wanted_since is not None and duty.ticket is None and state.known != _states(s):
         duty.retry_at = now
     _say(s)
 

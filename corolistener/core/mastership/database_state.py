@@ -15,7 +15,7 @@ class Databases:
     - `positions`: when the primary was first seen at each of its recent positions. `seen_at`: the time of its last report.
     - `previous`, `idle`: the primary's report before the last, and the nodes that could confirm no commit at that time.
     - `unrecorded`: the record that the master still has to write.
-    - `wanted_since`: when this master began to want the database. `known`: the other servers at its last attempt.
+    - `wanted_since`: when this master began to want the database. `known`: the states of the servers at its last attempt.
     - `refused`: True if this node gave up mastership because of its data.
     """
 

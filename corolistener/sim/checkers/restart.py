@@ -127,6 +127,7 @@ class RestartChecker(Rule):
         master = s.elected.master
         clear = s.quorate and s.mode is Mode.RUNNING and not s.out.hello and master is not None and s.lease.ends is not None
         calm = s.role.phase is Phase.IDLE if master != s.me else s.role.phase is Phase.SETTLED
+        calm = calm and not (s.role.acting and s.databases.wanted_since is not None)  # no service runs before the promotion
         return whole and clear and calm and not any(peer.disallowed or peer.unable for peer in group.peers.values())
 
     def _acted(self) -> str | None:

@@ -40,8 +40,9 @@ class Databases:
         self.world.machines[node].primary = False
 
     def may_wait(self, working: Collection[NodeId]) -> bool:
-        """Return whether these nodes may lack a confirmed commit, or one of them has a server that does not work."""
-        ailing = any(it.broken or it.cut or it.system != SYSTEM for node, it in self.servers.items() if node in working)
+        """Return whether these nodes may lack a confirmed commit, or one of them has a server that is not ready."""
+        now, theirs = self.world.heap.now, [self.servers[node] for node in working]
+        ailing = any(it.broken or it.cut or it.system != SYSTEM or (it.ready_at or 0) > now for it in theirs)
         return ailing or len(self.servers) - len(working) > self.sync
 
     def _reaches(self, node: NodeId, other: NodeId) -> bool:
@@ -117,6 +118,7 @@ class Databases:
             return Outcome(Result.FAILED, "the server does not start")
         if server.ready_at is None and server.system:
             server.ready_at = now + self.world.chance.vary(*REPLAY_MS)
+            self.world.heap.at(server.ready_at + 1, lambda: self.report(node))  # the real hook waits, and then reports
         return Outcome(Result.LATER, "the server is replaying its WAL") if server.system and not server.answers(now) else None
 
     def _demote(self, node: NodeId, cleanly: bool) -> None:

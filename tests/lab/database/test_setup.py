@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -100,7 +101,8 @@ def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cl
     streaming(installed, n2)
     wait_for(lambda: noted(n1, "database-kept"), "n1 tells what it keeps", LIMIT_S)
     assert "pg_rewind has removed" in n1.log_text()
-    assert (noted(n1, "database-discarded", transactions=1) != [], n3.log_text().count("a new copy")) == (True, 1)
+    assert debian.discarded(*noted(n1, "database-discarded")) >= 1
+    assert n3.log_text().count("a new copy") == 1
     [path] = kept(n1)
     assert path in n1.cli("database", "kept").stdout
     assert path in findings(n1)
@@ -147,12 +149,14 @@ def test_from_a_fresh_installation_to_a_loss_that_the_operator_accepts(installed
     assert not any(debian.primary(node) or node.service_running() for node in (n1, n3))
     assert "is the primary" in n3.cli("database", "promote", "--force", timeout=LIMIT_S).stdout
     n2.power_on(start=True)
-    wait_for(lambda: noted(n2, "database-discarded", transactions=2), "n2 counts its commits", LIMIT_S)
+    [line] = wait_for(lambda: noted(n2, "database-discarded"), "n2 counts its commits", LIMIT_S)
+    assert debian.discarded(line) >= 2
 
 
 def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: MakeCluster) -> None:
     if (release := tree("8fce17c4")) is None:
         pytest.skip("this checkout lacks the release")
+    subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
     cluster = make_cluster(settings={"fencing": FENCING, "database": debian.DATABASE}, **CALM)
     n1, n2, n3 = cluster.nodes
     debian.by_hand(cluster.nodes, "ssl = off\nwal_log_hints = on\nwal_keep_size = 1GB")  # that release cannot read the key
