@@ -112,7 +112,7 @@ def _joins(data: Directory, status: Status) -> bool:
 
 def _sync(args: argparse.Namespace, status: Status) -> str:
     """Return the value for synchronous_standby_names. A node takes it over from the others."""
-    count = max(status["database"]["synchronous"] if status["database"] else 0, args.synchronous)
+    count = max(status["database"]["synchronous"] if status["database"] else 0, int(args.synchronous))
     return f"ANY {count} (*)" if count else ""
 
 

@@ -19,6 +19,8 @@ from corolistener.ids import Instant, NodeId
 
 OVERRULED_MS = 120_000
 """How long an operator's consent to a loss is valid. The mastership may have to move to the best server first."""
+RETRY_MS = 8000
+"""The longest pause between two attempts at a promotion. No report shows that a link between two servers works again."""
 POSITIONS_MOST = 800
 """Enough reports of the primary for the longest `max_lag`."""
 STEPS = 1 << 16
@@ -217,8 +219,8 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         state.troubled.clear()
     if not s.role.acting or duty.had is True:
         state.wanted_since = None
-    elif state.wanted_since is not None and duty.ticket is None and state.known != _states(s):
-        duty.retry_at = now
+    elif state.wanted_since is not None and duty.ticket is None:
+        duty.retry_at = now if state.known != _states(s) else min(duty.retry_at, Instant(now + RETRY_MS))
     _say(s)
 
 

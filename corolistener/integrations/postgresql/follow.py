@@ -21,7 +21,7 @@ def follow(data: Directory, anew: bool = False) -> None:
     system = data.system()
     if not data.cluster_system() or system in ("", primary.system) or anew:
         data.remember(primary.system)
-    if not data.version and not data.marked("rewinding"):
+    if not data.version:
         resync.copy(data, primary)
     elif system not in ("", primary.system) and not data.marked("rewinding"):
         _foreign(data, primary, anew)
@@ -42,7 +42,7 @@ def rejoin(data: Directory) -> None:
 def _damage(data: Directory, anew: bool) -> str:
     """Start the server if there is data. Returns why it does not start if new data would help. Otherwise raises Failure."""
     try:
-        if data.version or data.marked("rewinding"):
+        if data.version:
             _revive(data)
     except Failure as error:
         if not (anew or isinstance(error, postmaster.Damaged) or postmaster.lacks_wal(data)):

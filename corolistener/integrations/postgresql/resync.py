@@ -21,7 +21,6 @@ def replace(data: Directory, primary: Server, me: Server, why: str, rewinding: b
     """Replace the data and start the server. `me` has no position if the server does not answer. Raises Failure."""
     say(why)
     if data.marked("rewinding"):
-        kept.finish(data)
         copy(data, primary)
         return
     history = me.history or timelines.on_disk(data)
@@ -137,6 +136,7 @@ def copy(data: Directory, primary: Server) -> None:
     if not data.marked("rewinding") and entries(data.path):
         raise Failure(f"{data.path} holds files but no database: move them away, and this node gets a copy")
     postmaster.kill(data)
+    kept.finish(data)
     data.make(data.path)
     data.privileged(lambda: os.lchown(os.path.realpath(data.path), data.owner.pw_uid, data.owner.pw_gid))
     os.chmod(data.path, 0o750 if os.stat(data.path).st_mode & 0o777 == 0o750 else 0o700)

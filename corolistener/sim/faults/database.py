@@ -19,8 +19,8 @@ def _databases(world: World) -> Databases:
 
 def _crashes(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Kill the server."""
+    world.machines[node].dies("database", world.heap.now)
     _databases(world).stopped(node)
-    world.machines[node].ailments.died.setdefault("database", world.heap.now)
 
 
 def _broken(world: World, node: NodeId, words: Sequence[str]) -> Undo:

@@ -41,9 +41,13 @@ class Databases:
 
     def may_wait(self, working: Collection[NodeId]) -> bool:
         """Return whether these nodes may lack a confirmed commit, or one of them has a server that is not ready."""
-        now, theirs = self.world.heap.now, [self.servers[node] for node in working]
-        ailing = any(it.broken or it.cut or it.system != SYSTEM or (it.ready_at or 0) > now for it in theirs)
-        return ailing or len(self.servers) - len(working) > self.sync
+        return len(self.servers) - len(working) > self.sync or not all(map(self._ready, working))
+
+    def _ready(self, node: NodeId) -> bool:
+        """A master's stopped server counts as ready, because the master has to start it."""
+        server = self.servers[node]
+        up = server.answers(self.world.heap.now) or (server.ready_at is None and self.world.machines[node].address)
+        return up and not server.broken and not server.cut and server.system == SYSTEM
 
     def _reaches(self, node: NodeId, other: NodeId) -> bool:
         machine, servers = self.world.machines[other], self.servers

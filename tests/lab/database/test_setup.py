@@ -102,7 +102,7 @@ def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cl
     wait_for(lambda: noted(n1, "database-kept"), "n1 tells what it keeps", LIMIT_S)
     assert "pg_rewind has removed" in n1.log_text()
     assert debian.discarded(*noted(n1, "database-discarded")) >= 1
-    assert n3.log_text().count("a new copy") == 1
+    assert n3.log_text().count("a new copy is made") == 1
     [path] = kept(n1)
     assert path in n1.cli("database", "kept").stdout
     assert path in findings(n1)
