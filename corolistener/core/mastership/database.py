@@ -146,7 +146,9 @@ def _floor(s: MastershipScope, me: Server, report: Server, now: Instant) -> int:
     else:
         return 0
     names = {each.name[:63] for each in replicas.servers(s)}
-    return max(0, allowed, *(each.replayed for each in report.streams if each.name in names))
+    old = replicas.lineage(s)
+    before = old.floor if old.history == me.history else 0  # a standby that has gone, or a new daemon, must not lower it
+    return max(before, allowed, *(each.replayed for each in report.streams if each.name in names))
 
 
 def next_rows(s: MastershipScope) -> Rows:

@@ -44,6 +44,8 @@ def _load(verb: str) -> Callable[[Directory], None]:
     if MODULES[verb] != "demote":
         if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so psycopg2 is one too
             sys.path.append("/usr/lib/python3/dist-packages")
+        # psycopg2 tries to import ssl only to set up locks for OpenSSL 1.0. That takes a fifth of a promotion. libpq has TLS.
+        sys.modules.setdefault("ssl", None)  # type: ignore[arg-type]
         try:
             importlib.import_module("psycopg2")
         except ImportError:
