@@ -6,12 +6,12 @@ from corolistener.core.mastership import replicas
 from corolistener.core.model.config import MaxLag
 from corolistener.ids import NodeId
 from corolistener.settings.types import LAG, max_lag
-from corolistener.sim.runs.script import Block, Teller
+from corolistener.sim.runs.script import Teller
 from corolistener.wire import values
 
 
 def played(teller: Teller, *commands: str) -> Teller:
-    teller.play(Block(list(commands)))
+    teller.play(list(commands))
     return teller
 
 
