@@ -26,7 +26,7 @@ VERBS = {
     "run": "run the daemon in the foreground (used by systemd)",
     "status": "show the status of this node's daemon",
     "events": "show the event history; --follow: show new events as they occur",
-    "incident": "show the timeline and VM downtime of a failure: last, list, show ID",
+    "incident": "show the timeline and the cost of a failure: last, list, show ID",
     "why": "explain the choice of master, the placement of a VM, or the state of a node",
     "check": "check the settings, corosync.conf, this machine and the other nodes for problems",
     "config": "show, compare, pull, push or revert corosync.conf; generate the shared key",

@@ -19,6 +19,7 @@ from corolistener.core.status.forecast import Forecast, forecast_of
 from corolistener.core.status.node import Status, status_of
 from corolistener.core.status.outlook import Outlook, outlook_of
 from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
+from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
 from corolistener.core.status.vms import CarrierStatus, Selection, VmStatus, carriers_of, counts_of, unmanaged_of, vms_of
 from corolistener.core.vms import start_check
 from corolistener.ids import Instant, NodeId, VmName
@@ -106,9 +107,21 @@ class Questions:
         """Return the version and the placements of this node's ledger. The result is valid until the core's next step."""
         return self.state.replica.version, self.state.replica.ledger.placements
 
-    def running_on(self, node: NodeId) -> list[VmName]:
+    def situation(self, now: Instant) -> Situation:
+        """Return the facts that begin and end incidents."""
+        return situation_of(self.state, now)
+
+    def harmful(self, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
+        """Return the failed links that the ring, the cloud IP or VMs need, each with the VMs that are cut off."""
+        return harmful(self.state, failures)
+
+    def boot_of(self, node: NodeId) -> str:
+        """Return the id of a node's last known boot; '' if it is unknown."""
+        return boot_of(self.state, node)
+
+    def vms_lost_with(self, node: NodeId) -> list[VmName]:
         """Return the VMs that should run on a node."""
-        return [row.vm.name for row in self.state.replica.ledger.on(node) if row.on]
+        return vms_lost_with(self.state, node)
 
     def vms(self, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
         """Return the status of the selected VMs, sorted by name, and whether another page of results follows."""

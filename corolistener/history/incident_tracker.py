@@ -1,37 +1,28 @@
-"""Records data that is not in the log: the core's actions, the state of nodes and VMs, and the start and end of incidents.
+"""Decides when an incident begins and ends, from the core's typed facts, and records that (design.md#incidents).
 
-The recorded entries have the severity DEBUG, so they go only to the event store. During a step of the core, this module only
-collects data. The entries are written later, so that writing does not delay a takeover.
+An outage begins when a node or this node's lease is lost, a duty of the master fails, the master hands over, or all nodes went
+down. It ends when the manager serves and the affected VMs run. Failed links are an incident of their own, because they can last
+for days while everything runs.
 
-An incident begins when a node is lost, or when this node loses its lease. The incident id is the epoch of the last primary view
-before the loss. All members of that view have the same epoch, so both sides of a partition choose the same id without
-exchanging messages.
+All members choose the same id for a failure without exchanging messages. The id of a loss is the epoch of the last primary view
+before it, which both sides of a partition know. Other failures have the current epoch and a serial number: the members count
+the same reports in the same order.
 """
 
-import json
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
-from enum import Enum
-from typing import Any, Protocol
+from collections.abc import Callable, Collection
+from dataclasses import astuple, dataclass, field
+from typing import Protocol
 
-from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Action, Answer, FeedWatchdog, Multicast
-from corolistener.core.protocol.events import Delivered, Finished, TimePassed
-from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.core.protocol.messages import Heartbeat
-from corolistener.core.protocol.reasons import Reason
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.protocol.log_codes import LeaseLost, NodeLost
 from corolistener.core.questions import Questions
-from corolistener.engine.journal import Entry
-from corolistener.history.overview import overview
-from corolistener.ids import NodeId
-from corolistener.wire.answers.status import Status
-from corolistener.wire.control.vms import vms_frame
+from corolistener.core.status.situation import Failing, Failure, Situation
+from corolistener.history.memory import Memory, Open
+from corolistener.ids import Instant, NodeId
 
-Frame = dict[str, Any]
-PAGE = 50
-"""The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
-FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
-"""The action fields that are saved in the event store. Other fields are omitted because they can contain secrets or files."""
+BRIEF_MS = 2000
+"""A link that is down for a shorter time is no incident. The links of a node that dies or boots do not change all at once."""
 
 
 class Write(Protocol):
@@ -44,182 +35,220 @@ class Write(Protocol):
 class Loss:
     """The loss of one or more nodes at the same time, or the expiry of this node's lease.
 
-    The field `heard` is the time of the last message from the node that went silent first.
+    `heard` is the time of the last message from the node that went silent first. `power` is True if all nodes went down.
     """
 
-    incident: str
+    id: str
     at: int
     heard: int
     nodes: set[NodeId] = field(default_factory=set)
     leased: bool = True
     master: NodeId | None = None
-    vms: dict[str, NodeId] = field(default_factory=dict)
+    vms: dict[str, tuple[NodeId, str]] = field(default_factory=dict)
+    power: bool = False
 
 
-@dataclass(slots=True)
-class Incident:
-    """An ongoing incident.
+@dataclass(frozen=True, slots=True)
+class Reported:
+    """A failure with its id, and the time at which this node learned of it."""
 
-    - `first`, `last`: the ids of the first and the latest loss in the incident.
-    - `leased`: True if this node has kept its lease.
-    - `vms`: the affected VMs that are not running again yet.
+    id: str
+    at: int
+    failure: Failure
+
+
+@dataclass(frozen=True, slots=True)
+class Serving:
+    """The manager on `node` has begun or ceased to serve."""
+
+    at: int
+    node: NodeId
+    serves: bool
+
+
+class Tracker:
+    """Tracks the incidents of one daemon. `lost` and `observe` run in a step of the core, and only collect facts.
+
+    `memory` is the state that the previous daemon process has left. The tracker keeps it up to date.
     """
 
-    first: str
-    last: str
-    began: int
-    leased: bool
-    vms: set[str] = field(default_factory=set)
+    def __init__(self, core: Questions, now: Callable[[], int], write: Write, memory: Memory) -> None:
+        self._core, self._now, self._write, self.memory = core, now, write, memory
+        self._seen = Situation()
+        self._serial = self._newest_ring = 0
+        self._serving: NodeId | None = None
+        self._news: list[Loss | Reported | Serving] = []
+        self._links: list[Reported] = []
+        """The failed links that are not recorded yet, because they may come back within BRIEF_MS."""
+        self._handled: set[Failure] = set()
+        """The lost uplinks of the cloud IP that are the cause of an outage."""
 
-
-class Chronicle:
-    """Records the history of one core.
-
-    - `status`: a callback that returns the daemon's current status.
-    - `now`: a callback that returns the ms since boot.
-    """
-
-    def __init__(self, core: Questions, status: Callable[[], Status], now: Callable[[], int], write: Write) -> None:
-        self._core, self._status, self._now, self._write = core, status, now, write
-        self._epoch = core.epoch
-        self._leased = True
-        self._heard: dict[NodeId, int] = {}
-        self._actions: list[tuple[int, RingId, Action]] = []
-        self._loss: Loss | None = None
-        self._incident: Incident | None = None
-        self._answers: dict[object, int] = {}
-        """Hashes of the last recorded states. The key is the name for a VM, the id for a node, and None for the cluster."""
-
-    def stepped(self, step: Entry) -> bool:
-        """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
-        event = step.event
-        if isinstance(event, Delivered):
-            self._heard[event.sender] = step.now
-            news = not isinstance(event.message, Heartbeat)
-        else:
-            news = not isinstance(event, TimePassed | Finished)
-        for action in step.actions:
-            if isinstance(action, Note):
-                self._noted(action, step.now)
-                news = True
-            elif not isinstance(action, Multicast | FeedWatchdog | Answer):
-                self._actions.append((step.now, self._core.ring, action))
-                news = True
-        self._epoch = self._core.epoch
-        return news
-
-    def _noted(self, note: Note, now: int) -> None:
-        if note.code in (NoteCode.LEASE_GAINED, NoteCode.LEASE_ENDED):
-            self._leased = note.code is NoteCode.LEASE_GAINED
-        if note.code not in (NoteCode.LEFT, NoteCode.LEASE_ENDED) or not self._epoch.seq:
+    def lost(self, fact: NodeLost | LeaseLost, now: int, heard: Callable[[NodeId], int]) -> None:
+        """Collect a loss. `heard` returns the time of a node's last message."""
+        if not self._seen.epoch.seq:
             return
-        fields = dict(note.fields)
-        if fields.get("reason") == Reason.LEAVING.value:
-            return
-        node = NodeId(int(fields.get("node", self._core.me)))
-        loss = self._loss = self._loss or Loss(str(self._epoch), now, now)
-        loss.heard = min(loss.heard, self._heard.get(node, now))
-        loss.leased = loss.leased and self._leased
-        loss.vms.update(dict.fromkeys(self._core.running_on(node), node))
-        if note.code is NoteCode.LEFT:
+        loss = next((each for each in self._news if isinstance(each, Loss)), None)
+        if loss is None:
+            self._news.append(loss := Loss(str(self._seen.epoch), now, now, leased=self._seen.leased))
+        node = fact.node if isinstance(fact, NodeLost) else self._core.me
+        loss.heard = min(loss.heard, heard(node))
+        loss.vms |= self._vms(node)
+        if isinstance(fact, NodeLost):
             loss.nodes.add(node)
-            loss.master = node if fields["master"] == "True" else loss.master
+            loss.master = node if fact.master else loss.master
+        else:
+            loss.leased = False
+
+    def _vms(self, node: NodeId) -> dict[str, tuple[NodeId, str]]:
+        return dict.fromkeys(self._core.vms_lost_with(node), (node, self._core.boot_of(node)))
+
+    def observe(self, now: int) -> None:
+        """Compare the core's situation with the previous one, and collect the changes."""
+        old, new = self._seen, self._core.situation(Instant(now))
+        self._seen, memory = new, self.memory
+        self._newest_ring = max(self._newest_ring, new.newest_ring)
+        if not new.epoch.seq:
+            return
+        if not old.epoch.seq:
+            self._joined(new, now)
+        else:
+            self._reported(old, new, now)
+            self._follow_links(new)
+            if new.left_behind != old.left_behind:
+                self._missed()
+        self._served(new, now)
+        memory.left = self._core.mode is Mode.LEFT
+        if new.leased or memory.epoch != astuple(new.epoch):
+            memory.epoch, memory.members, memory.master = astuple(new.epoch), new.members, new.master
+
+    def _missed(self) -> None:
+        for incident in filter(None, (self.memory.outage, self.memory.network)):
+            incident.missed = True
+
+    def _joined(self, new: Situation, now: int) -> None:
+        """Handle this daemon's first primary view. If the machine went down and no node has continued, all went down."""
+        memory = self.memory
+        down_at, memory.down_at = memory.down_at, None
+        if new.left_behind or self._newest_ring > memory.epoch[0]:
+            self._missed()
+        elif down_at is not None:
+            vms = {str(name): (node, "") for node in memory.members for name in self._core.vms_lost_with(node)}
+            name = str(Epoch(*memory.epoch))
+            self._news.append(Loss(name, now, down_at, set(memory.members), False, memory.master, vms, power=True))
+
+    def _reported(self, old: Situation, new: Situation, now: int) -> None:
+        """Collect the failures that are new. A daemon that joins cannot count earlier reports, so each epoch counts anew."""
+        found, same = _new_failures(old, new), new.epoch == old.epoch
+        self._serial = self._serial if same else 0
+        for of_links, kept in ((False, self._news), (True, self._links)):
+            if some := [each for each in found if (each.kind in (Failing.UPLINK, Failing.RING_LINK)) is of_links]:
+                self._serial += same
+                if new.leased and old.leased:
+                    kept.extend(Reported(f"{new.epoch}.{self._serial}", now, each) for each in some)
+
+    def _follow_links(self, new: Situation) -> None:
+        """Forget the links that are back. Note the uplinks whose loss has made the master's cloud IP fail."""
+        self._links = [each for each in self._links if new.leased and each.failure in new.failures]
+        cut_off = {each.node for each in new.failures if (each.kind, each.what) == (Failing.DUTY, "address")}
+        self._handled = {
+            each for each in new.failures if each in self._handled or (each.kind is Failing.UPLINK and each.node in cut_off)
+        }
+
+    def _served(self, new: Situation, now: int) -> None:
+        """Collect when the manager begins to serve, and when it ceases on this node. Only the master knows the exact times."""
+        serving = new.master if new.serves and new.duties else None
+        if serving == self._serving:
+            return
+        if self._serving == self._core.me:
+            self._news.append(Serving(now, self._core.me, False))
+        if serving is not None:
+            self._news.append(Serving(new.unchecked_since or now, serving, True))
+        self._serving = serving
+
+    def due(self, now: int) -> bool:
+        """Return True if a link has been down for long enough to be recorded."""
+        return bool(self._links) and now >= self._links[0].at + BRIEF_MS
 
     def flush(self) -> None:
-        """Write the data that was collected since the last call: actions, lost nodes and a lost lease."""
-        actions, self._actions, loss, self._loss = self._actions, [], self._loss, None
-        if loss is not None:
-            self._lost(loss)
-        for instant, ring, action in actions:
-            self._write("action", instant, ring, **_facts(action))
+        """Write the collected facts."""
+        news, self._news, ring = self._news, [], self._core.ring
+        for each in news:
+            if isinstance(each, Loss):
+                self._write_loss(each)
+            elif isinstance(each, Reported):
+                self.memory.outage = self._write_failure(self.memory.outage, each)
+            else:
+                self._write("incident-manager", each.at, ring, node=each.node, serves=each.serves)
+        harmful = self._harmful() if self.due(self._now()) else ()
+        while self.due(self._now()):
+            if (link := self._links.pop(0)).failure in harmful:
+                self.memory.network = self._write_failure(self.memory.network, link)
 
-    def _lost(self, loss: Loss) -> None:
-        status, ring, incident = self._status(), self._core.ring, self._incident
-        leased = loss.leased and status["quorate"] and status["lease"]["valid"]
-        # If this node was cut off, the other nodes may have closed the incident meanwhile. So a loss in a later epoch starts a
-        # new incident.
-        if incident is None or not (incident.leased or incident.last == loss.incident):
-            incident = self._incident = Incident(loss.incident, loss.incident, loss.heard, leased)
-        incident.last, incident.leased = loss.incident, leased
-        incident.vms.update(loss.vms)
+    def _harmful(self) -> set[Failure]:
+        """Return the failed links that make an incident of their own."""
+        return {each for each, vms in self._core.harmful(self._seen.failures).items() if vms or each not in self._handled}
+
+    def _write_loss(self, loss: Loss) -> None:
+        leased, ring = loss.leased and self._core.situation(Instant(self._now())).leased, self._core.ring
+        incident = self.memory.outage = _extended(self.memory.outage, loss.id, loss.heard)
+        incident.vms |= loss.vms
         facts = {"lost": ",".join(map(str, sorted(loss.nodes))), "former": loss.master or "", "silent_ms": loss.at - loss.heard}
-        self._write("incident-loss", loss.at, ring, incident=loss.incident, first=incident.first, leased=leased, **facts)
-        for name, node in loss.vms.items() if leased else ():
+        more = {"ms": loss.at - incident.began, "duties": ",".join(self._seen.duties), "power": loss.power}
+        self._write("incident-loss", loss.at, ring, incident=loss.id, first=incident.first, leased=leased, **facts, **more)
+        for name, (node, _) in loss.vms.items() if leased or loss.power else ():
             self._write("incident-vm", loss.heard, ring, vm=name, node=node, state="lost")
 
-    def survey(self) -> Iterator[None]:
-        """Read the state of the cluster, the nodes and the VMs from the core, and write the changes. Yields after each short
-        piece of work, so that the core can take steps in between."""
-        self.flush()
-        status, page = self._status(), vms_frame(self._core, {"most": PAGE}, ())
-        cluster, nodes = overview(status, page["nodes"])
-        self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
-        for node in nodes:
-            self._answer("node-state", node["id"], node, node=node["id"])
-        seen: set[object] = {None, *(node["id"] for node in nodes)}
-        while True:
-            for vm in page["vms"]:
-                seen.add(vm["name"])
-                self._answer("vm-state", vm["name"], vm, vm=vm["name"])
-                if vm["state"] == "running" or vm["pause"] == "user" or not vm["on"]:
-                    self._back(vm["name"], vm["node"], vm["state"] if vm["on"] else "off", status)
-            if page["more"] is None:
-                break
-            yield
-            self.flush()
-            page = vms_frame(self._core, {"most": PAGE, "after": page["more"]}, ())
-        for key in self._answers.keys() - seen:
-            del self._answers[key]
-            if isinstance(key, str):
-                self._say("vm-state", vm=key, answer="null")
-            else:
-                self._say("node-state", node=key, answer="null")
-        self._end(seen)
+    def _write_failure(self, known: Open | None, reported: Reported) -> Open:
+        incident, it = _extended(known, reported.id, reported.at), reported.failure
+        facts = {"kind": it.kind.value, "node": it.node, "what": it.what, "other": it.other or "", "why": it.why}
+        more = {"ms": reported.at - incident.began, "duties": ",".join(self._seen.duties)}
+        self._write(
+            "incident-failure", reported.at, self._core.ring, incident=reported.id, first=incident.first, **facts, **more
+        )
+        return incident
 
-    def _answer(self, code: str, key: object, answer: Mapping[str, object], **fields: object) -> None:
-        text = json.dumps(answer, separators=(",", ":"))
-        if self._answers.get(key) != hash(text):
-            self._answers[key] = hash(text)
-            self._say(code, **fields, answer=text)
+    def back(self, name: str, node: NodeId | None, state: str) -> None:
+        """Record that a VM runs, or no longer needs to run. If this node was left behind, the time of that is unknown."""
+        incident = self.memory.outage
+        if incident is not None and name in incident.vms and self._seen.leased:
+            before = incident.vms.pop(name)
+            if not incident.missed:
+                same_boot = node is not None and before == (node, self._core.boot_of(node))
+                self._say("incident-vm", vm=name, node=node or "", state=state, same_boot=same_boot)
 
-    def _back(self, name: str, node: object, state: str, status: Status) -> None:
-        """Remove a VM from the incident's list of VMs that have not recovered yet.
-
-        The recovery is recorded only if this node was never cut off, because otherwise the time of recovery is unknown.
-        """
-        if self._incident is not None and name in self._incident.vms and status["lease"]["valid"]:
-            self._incident.vms.remove(name)
-            if self._incident.leased:
-                self._say("incident-vm", vm=name, node=node, state=state)
-
-    def _end(self, known: set[Any]) -> None:
-        """Close the incident if all affected VMs are running again and there is a master.
-
-        On the master, the incident also stays open until the takeover is complete. Slaves skip that check, because they cannot
-        see the progress of the takeover.
-        """
-        if (incident := self._incident) is None:
+    def end(self, vms: Collection[object]) -> None:
+        """End the incidents that are over. `vms` contains the names of all managed VMs."""
+        seen, memory = self._seen, self.memory
+        if not seen.leased or self._news:
             return
-        status = self._status()
-        for name in sorted(incident.vms - known):
-            self._back(name, "", "forgotten", status)
-        served = status["role"] == "slave" or status["phase"] == "settled"
-        if served and status["lease"]["valid"] and not incident.vms:
-            facts = {"epoch": self._epoch, "master": status["master"], "ms": self._now() - incident.began}
-            self._say("incident-over", incident=incident.last, **facts)
-            self._incident = None
+        if (outage := memory.outage) is not None:
+            for name in sorted(name for name in outage.vms if name not in vms):
+                self.back(name, None, "forgotten")
+            if seen.serves is not False and not outage.vms:
+                self._over(outage, seen.serves is True)
+                memory.outage = None
+        if memory.network is not None and seen.complete and not self._harmful():
+            self._over(memory.network, True)
+            memory.network = None
+
+    def _over(self, incident: Open, certain: bool) -> None:
+        facts = {"epoch": self._seen.epoch, "master": self._seen.master or 0, "ms": self._now() - incident.began}
+        self._say("incident-over", incident=incident.last, certain=certain, **facts)
 
     def _say(self, code: str, **fields: object) -> None:
         self._write(code, self._now(), self._core.ring, **fields)
 
 
-def _facts(action: Action) -> dict[str, object]:
-    found: dict[str, object] = {"action": type(action).__name__}
-    if name := getattr(getattr(action, "vm", action), "name", None):
-        found["vm"] = name
-    if config := getattr(action, "config", None):
-        found["version"] = config.version
-    for key in FACTS:
-        if (value := getattr(action, key, None)) is not None:
-            found[key] = value.value if isinstance(value, Enum) else value
+def _new_failures(old: Situation, new: Situation) -> list[Failure]:
+    found = [each for each in dict.fromkeys(new.failures) if each not in old.failures]
+    if old.master is not None and old.master != new.master and (why := dict(new.unable).get(old.master)):
+        found.append(Failure(Failing.HANDOVER, old.master, "", new.master, why))
     return found
+
+
+def _extended(incident: Open | None, failure: str, began: int) -> Open:
+    """Return the open incident with one more failure. Begin a new incident if the other nodes may have ended the open one."""
+    if incident is None or (incident.missed and incident.last != failure):
+        return Open(failure, failure, began)
+    incident.last = failure
+    return incident

@@ -10,16 +10,30 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from math import inf
 from statistics import median_low
 from typing import NamedTuple
 
 from corolistener.effects.store.reader import Row
-from corolistener.effects.store.record import INCIDENT_VM, LAST_WORDS, LOSS, OVER, epoch_of
+from corolistener.effects.store.record import FAILURE, INCIDENT_VM, LAST_WORDS, LOSS, MANAGER, OVER, epoch_of, order_of
 
-MARKS = (LOSS, OVER, LAST_WORDS)
+MARKS = (LOSS, FAILURE, OVER, LAST_WORDS)
 """The event codes from which `incidents` builds the list of incidents."""
 MILESTONES = (
-    *(LOSS, OVER, INCIDENT_VM, "started", "corosync-lost", "ring", "ledger-open", "left", "master", "fenced", "proven"),
+    *(LOSS, FAILURE, OVER, INCIDENT_VM, MANAGER),
+    *(
+        "started",
+        "corosync-lost",
+        "ring",
+        "ledger-open",
+        "left",
+        "master",
+        "fenced",
+        "proven",
+        "vm-started",
+        "absent",
+        "vacated",
+    ),
     *("address-held", "database-taken", "service-started", "vm-placed", "vm-owed", "vm-suspended", "vm-resumed"),
 )
 """The event codes that are required for a correct timeline and summary of an incident."""
@@ -32,50 +46,128 @@ CAUSES = {
 """Maps an event code to the code of the event that causes it on another node. The listed fields must match in both events."""
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
+NODES, POWER, DUTY, HANDOVER, UPLINK, RING_LINK = "nodes", "power", "duty", "handover", "uplink", "ring-link"
+"""The kinds of failures."""
 Boot = tuple[int, str]
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """One node's record of a failure: an event LOSS or FAILURE.
+
+    - `id`, `first`: the id of this failure, and of the first failure of the incident that the node had open.
+    - `silent_ms`, `ms`: the time since the last sign of life, and since the beginning of that incident.
+    - `nodes`: the lost nodes. `node`: the lost master, or the node that reported the failure.
+    - `duties`: what a master must provide; None if the node's release did not record that.
+    """
+
+    row: Row
+    id: str
+    first: str
+    kind: str
+    leased: bool
+    silent_ms: int
+    ms: int | None
+    nodes: tuple[int, ...]
+    node: int | None
+    other: int | None
+    what: str
+    why: str
+    duties: tuple[str, ...] | None
+
+    @classmethod
+    def of(cls, row: Row) -> "Mark":
+        fields = row["fields"]
+        return cls(
+            row=row,
+            id=fields["incident"],
+            first=fields["first"],
+            kind=fields.get("kind") or (POWER if fields.get("power") == "True" else NODES),
+            leased=fields.get("leased") != "False",
+            silent_ms=int(fields.get("silent_ms", 0)),
+            ms=_number(fields.get("ms")),
+            nodes=tuple(int(node) for node in fields.get("lost", "").split(",") if node),
+            node=_number(fields.get("node") or fields.get("former")),
+            other=_number(fields.get("other")),
+            what=fields.get("what", ""),
+            why=fields.get("why", ""),
+            duties=tuple(filter(None, fields["duties"].split(","))) if "duties" in fields else None,
+        )
+
+    @property
+    def by(self) -> int:
+        return self.row["node"]
+
+    @property
+    def began(self) -> datetime:
+        """The time of the failure, or of the last sign of life before it, by the wall clock of the recording node."""
+        return self.row["time"] - timedelta(milliseconds=self.silent_ms)
+
+    @property
+    def of_links(self) -> bool:
+        return self.kind in (UPLINK, RING_LINK)
+
+
+def key_of(row: Row) -> tuple[str, int]:
+    """Return what identifies an event in all stores."""
+    return row["process"], row["number"]
+
+
+def _number(text: str | None) -> int | None:
+    return int(text) if text else None
+
+
+@dataclass(slots=True, eq=False)
 class Incident:
     """A failure, together with all further failures that happened before the cluster had recovered.
 
-    - `losses`: the LOSS events, oldest failure first. For each failure, the events of nodes that kept their lease come first.
+    - `marks`: oldest failure first. For each failure, the marks of nodes that kept their lease come first.
     - `ends`: the OVER events. Empty if no end is known.
     - `words`: the LAST_WORDS events, which explain why a node may have been reset.
     """
 
     id: str
-    losses: list[Row] = field(default_factory=list)
+    marks: list[Mark] = field(default_factory=list)
     ends: list[Row] = field(default_factory=list)
     words: list[Row] = field(default_factory=list)
-
-    @property
-    def began(self) -> datetime:
-        """The time of the last message from the lost nodes. Uses the wall clock of the node that reported the first loss."""
-        return self.losses[0]["time"] - timedelta(milliseconds=int(self.losses[0]["fields"]["silent_ms"]))
 
     @property
     def ms(self) -> int | None:
         return max((int(each["fields"]["ms"]) for each in self.ends), default=None)
 
     @property
-    def witnesses(self) -> list[Row]:
-        """The LOSS events without duplicates: if several nodes reported a failure, only one node's events are kept.
+    def master(self) -> int | None:
+        """The master at the end of the incident."""
+        return int(self.ends[0]["fields"]["master"]) if self.ends else None
 
-        The events of a node that kept its lease are preferred. Otherwise the events of the first node in `losses` are kept.
+    @property
+    def of_links(self) -> bool:
+        """True if only links have failed. Such an incident can overlap with other incidents."""
+        return self.marks[0].of_links
+
+    @property
+    def witnesses(self) -> list[Mark]:
+        """The marks without duplicates: for each failure, only those of the first node in `marks` are kept.
+
+        A loss of all power is kept too if a node had recorded another loss in the same epoch.
         """
-        first = dict[str, Row]()
-        for each in self.losses:
-            first.setdefault(each["fields"]["incident"], each)
-        return [each for each in self.losses if each["node"] == first[each["fields"]["incident"]]["node"]]
+        first = dict[tuple[str, bool], int]()
+        return [each for each in self.marks if first.setdefault((each.id, each.kind == POWER), each.by) == each.by]
 
     @property
     def lost(self) -> list[int]:
-        return sorted({node for each in self.witnesses for node in nodes_of(each)})
+        return sorted({node for each in self.witnesses for node in each.nodes})
 
     @property
     def quorum_kept(self) -> bool:
-        return all(map(_leased, self.witnesses))
+        return all(each.leased for each in self.witnesses)
+
+    @property
+    def formers(self) -> set[int]:
+        """The masters that were lost or have handed over."""
+        kept = {each.id for each in self.marks if each.leased}
+        marks = (each for each in self.marks if each.kind in (NODES, POWER, HANDOVER) and (each.leased or each.id not in kept))
+        return {each.node for each in marks if each.node is not None}
 
 
 class Step(NamedTuple):
@@ -85,66 +177,49 @@ class Step(NamedTuple):
     row: Row
 
 
-@dataclass(slots=True)
-class Outage:
-    """A period in which a VM did not run.
-
-    - `down_ms`, `up_ms`: the start and the end of the outage. `up_ms` is None if no end is known.
-    - `state`: the VM's last known state (running, off, suspended, forgotten or lost).
-    - `exact`: True if the VM's nodes logged both times. Otherwise the duration is an upper bound.
-    - `why`: the reason why no node took over the VM, or ''.
-    """
-
-    vm: str
-    was: int
-    down_ms: int
-    exact: bool = False
-    node: int | None = None
-    up_ms: int | None = None
-    state: str = "lost"
-    why: str = ""
-
-
-def nodes_of(loss: Row) -> list[int]:
-    """Return the ids of the lost nodes in a LOSS event."""
-    return [int(node) for node in loss["fields"]["lost"].split(",") if node]
-
-
-def _leased(loss: Row) -> bool:
-    return loss["fields"]["leased"] == "True"
-
-
-def incidents(marks: Sequence[Row]) -> list[Incident]:
-    """Return the incidents, oldest first. `marks` contains the events whose codes are in MARKS."""
-    about = defaultdict[tuple[str, str], list[Row]](list)
-    for each in sorted(marks, key=lambda each: (each["node"], each["boot_ms"])):
-        about[each["code"], each["fields"]["incident"]].append(each)
+def incidents(rows: Sequence[Row]) -> list[Incident]:
+    """Return the incidents, oldest first. `rows` contains the events whose codes are in MARKS."""
+    about, marks = defaultdict[tuple[str, str], list[Row]](list), defaultdict[str, list[Mark]](list)
+    for row in sorted(rows, key=lambda each: (each["node"], each["boot_ms"])):
+        if row["code"] in (LOSS, FAILURE):
+            marks[row["fields"]["incident"]].append(Mark.of(row))
+        else:
+            about[row["code"], row["fields"]["incident"]].append(row)
     found, owners = list[Incident](), dict[str, Incident]()
-    parts = sorted((name for code, name in about if code == LOSS), key=epoch_of)
-    for part in parts:
-        losses = sorted(about[LOSS, part], key=lambda each: (not _leased(each), len(nodes_of(each))))
-        incident = next((owners[first] for each in losses if (first := each["fields"]["first"]) in owners), None)
+    for part in sorted(marks, key=order_of):
+        own = sorted(marks[part], key=_preference)
+        incident = next((owners[each.first] for each in own if each.first in owners), None)
         if incident is None:
             found.append(incident := Incident(part))
         owners[part] = incident
-        incident.losses += losses
+        incident.marks += own
         incident.words += about[LAST_WORDS, part]
-        incident.ends = _ends(about[OVER, part], {each["node"] for each in losses} if part == parts[-1] else set())
+        # A node that joined during the incident knows neither its beginning nor all affected VMs.
+        joined = {each.by for each in own if each.first == part != incident.id}
+        incident.ends = _ends([each for each in about[OVER, part] if each["node"] not in joined], own)
     return found
 
 
-def _ends(ends: list[Row], awaited: set[int]) -> list[Row]:
-    """Select the OVER events that mark the end of an incident.
+def _preference(mark: Mark) -> tuple[bool, bool, int]:
+    """Sort the marks of one failure: the largest partition first, and the earliest sign of life before a loss of power."""
+    return not mark.leased, mark.kind == POWER, -mark.silent_ms if mark.kind == POWER else len(mark.nodes)
 
-    The events of the earliest view in `ends` are selected, and all events from that view's master. Other events are ignored,
-    because a node that was offline reports the end much later. Returns [] if the master is in `awaited` and has not reported
-    the end yet, because the service may still be down.
+
+def _ends(ends: list[Row], marks: list[Mark]) -> list[Row]:
+    """Select the OVER events that mark the end of an incident. `marks` are those of its last failure.
+
+    The events of the earliest view are selected, because a node that was offline reports the end much later. An event is not
+    `certain` if its node could not see whether the manager serves, because that node or the master ran an earlier release.
+    Such events count only together with the master's, if the master has recorded the failure.
     """
+    certain = [each for each in ends if each["fields"].get("certain") == "True"]
     if not ends:
         return []
-    first = min(ends, key=lambda each: epoch_of(each["fields"]["epoch"]))["fields"]
+    first = min(certain or ends, key=lambda each: epoch_of(each["fields"]["epoch"]))["fields"]
+    if certain:
+        return [each for each in certain if each["fields"]["epoch"] == first["epoch"]]
     master = int(first["master"])
-    if master in awaited and all(each["node"] != master for each in ends):
+    if any(each.by == master for each in marks) and all(each["node"] != master for each in ends):
         return []
     return [each for each in ends if each["node"] == master or each["fields"]["epoch"] == first["epoch"]]
 
@@ -155,29 +230,41 @@ def timeline(incident: Incident, events: Iterable[Row], until: Incident | None =
     If the incident has no end, the list stops at the start of `until`, which is the next incident. Each boot of a node has its
     own clock. Events are omitted if their clock cannot be aligned with the other clocks.
     """
-    limits = incident.ends or (until.losses[:1] if until is not None else [])
-    rows = {(each["process"], each["number"]): each for each in (*events, *incident.losses, *limits)}
-    boots = defaultdict[Boot, list[Row]](list)
-    for each in sorted(rows.values(), key=lambda each: (each["node"], each["boot_ms"], each["number"])):
-        boots[_boot(each)].append(each)
+    limits = incident.ends or ([until.marks[0].row] if until is not None else [])
+    rows = {key_of(each): each for each in (*events, *(mark.row for mark in incident.marks), *limits)}
+    boots = _by_boot(rows.values())
     zeros = _zeros(incident, boots)
     steps = _merged([deque(Step(each["boot_ms"] - zero, each) for each in boots[boot]) for boot, zero in sorted(zeros.items())])
-    end = max((step.ms for step in steps if step.row in limits), default=None)
-    if end is not None and not incident.ends:
-        end -= int(limits[0]["fields"]["silent_ms"]) + LEAD_MS
-    return [step for step in steps if step.ms >= -LEAD_MS and (end is None or step.ms <= end)]
+    end = max((step.ms for step in steps if step.row in limits), default=inf)
+    if until is not None and not incident.ends:
+        end -= until.marks[0].silent_ms + LEAD_MS
+    return [step for step in steps if -LEAD_MS <= step.ms <= end]
+
+
+def _by_boot(rows: Iterable[Row]) -> dict[Boot, list[Row]]:
+    boots = defaultdict[Boot, list[Row]](list)
+    for each in sorted(rows, key=lambda each: (each["node"], each["boot_ms"], each["number"])):
+        boots[_boot(each)].append(each)
+    return boots
 
 
 def _boot(row: Row) -> Boot:
     return row["node"], row["boot"]
 
 
+def _beginnings(incident: Incident) -> dict[Boot, int]:
+    """Return the incident's start time on the clock of each boot that has recorded it."""
+    found = dict[Boot, int]()
+    for mark in incident.marks:
+        ms = mark.ms if mark.first == incident.id else None
+        if ms is not None or mark.id == incident.id:
+            found.setdefault(_boot(mark.row), mark.row["boot_ms"] - (mark.silent_ms if ms is None else ms))
+    return found
+
+
 def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
     """Return the incident's start time on each monotonic clock. There is one such clock for each node and boot."""
-    heard = dict[Boot, int]()
-    for loss in incident.losses:
-        if loss["fields"]["incident"] == incident.id:
-            heard.setdefault(_boot(loss), loss["boot_ms"] - int(loss["fields"]["silent_ms"]))
+    heard = _beginnings(incident)
     shared = {boot: _shared(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
     zeros, times = dict[Boot, int](), dict[tuple[str | None, str], int]()
     for witness, began in heard.items():
@@ -223,33 +310,3 @@ def _merged(queues: list[deque[Step]]) -> list[Step]:
         coming.pop(key(step, causes), None)
         found.append(Step(max(step.ms, found[-1].ms), step.row) if found else step)
     return found
-
-
-def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
-    """Return the outage of each VM, sorted by name. An outage lasts from the VM's first loss to its last start."""
-    found, lost = dict[str, Outage](), incident.lost
-    for ms, row in steps:
-        code, fields, name = row["code"], row["fields"], row["fields"].get("vm", "")
-        outage, node = found.get(name), int(fields.get("node") or row["node"]) if name else 0
-        if outage is not None:
-            _advance(outage, ms, row, node)
-        elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
-            found[name] = Outage(name, node, max(0, ms), exact=code == "vm-suspended")
-        elif code in ("vm-placed", "vm-resumed") and (was := int(fields.get("was", node))) in lost and ms > 0:
-            found[name] = Outage(name, was, 0)  # the loss of the VM was not logged, because the cluster had no quorum
-            _advance(found[name], ms, row, node)
-    return [found[name] for name in sorted(found)]
-
-
-def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
-    code, state = row["code"], row["fields"].get("state", "")
-    if code == "vm-owed":
-        outage.why = row["fields"]["why"]
-    elif code == "vm-suspended" and outage.node is None and not outage.exact:
-        outage.down_ms, outage.exact = ms, True  # the node was isolated but alive, so the VM ran until this suspend
-    elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
-        if node == outage.node:
-            outage.up_ms, outage.state = None, "lost"
-    elif code in ("vm-resumed", INCIDENT_VM) and outage.up_ms is None:
-        outage.node, outage.up_ms, outage.state, outage.why = node, ms, state or "running", ""
-        outage.exact = outage.exact and code == "vm-resumed"

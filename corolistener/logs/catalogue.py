@@ -36,18 +36,26 @@ HISTORY: dict[str, Entry] = {
         "Free up space in the run directory, and restart the daemon.",
         fields=("why",),
     ),
+    "incident-failure": Entry(
+        DEBUG,
+        "A duty, an uplink or a ring link has failed, or the master has handed over. This starts or extends an incident.",
+        fields=("incident", "first", "kind", "node", "what", "other", "ms", "duties", "why"),
+    ),
     "incident-loss": Entry(
         DEBUG,
         "The listed nodes were lost, or this node's lease expired. This starts or extends an incident.",
-        fields=("incident", "first", "leased", "lost", "former", "silent_ms"),
+        fields=("incident", "first", "leased", "lost", "former", "silent_ms", "ms", "duties", "power"),
     ),
+    "incident-manager": Entry(DEBUG, "The manager on a node has begun or ceased to serve.", fields=("node", "serves")),
     "incident-over": Entry(
         DEBUG,
-        "The incident is over: there is a master, and the affected VMs are running again.",
-        fields=("incident", "epoch", "master", "ms"),
+        "The incident is over: the manager serves and the affected VMs run, or the links work again.",
+        fields=("incident", "certain", "epoch", "master", "ms"),
     ),
     "incident-vm": Entry(
-        DEBUG, "A VM went down with its node, or is no longer affected by the incident.", fields=("vm", "node", "state")
+        DEBUG,
+        "A VM went down with its node, or is no longer affected by the incident.",
+        fields=("vm", "node", "state", "same_boot"),
     ),
     "last-words": Entry(
         WARNING,
@@ -57,7 +65,7 @@ HISTORY: dict[str, Entry] = {
     ),
     "last-words-not-written": Entry(
         WARNING,
-        "The reason for a possible reset of this node cannot be saved.",
+        "The reason for a possible reset of this node, or its open incidents, cannot be saved.",
         "Free up space on the disk of the state directory.",
         fields=("why",),
     ),

@@ -18,7 +18,7 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links",
+    health.Health: "gave_up uplinks links failed",
     later.Extra: "kind key text",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"

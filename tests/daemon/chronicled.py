@@ -1,5 +1,6 @@
 """A virtual cluster whose daemons have real chronicles, and share one real store. Their wall clocks can be wrong."""
 
+import json
 import logging
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,7 +11,8 @@ from corolistener.core.protocol.log_codes import Note
 from corolistener.effects.store.record import Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
-from corolistener.history.incident_tracker import Chronicle
+from corolistener.history import memory
+from corolistener.history.chronicle import Chronicle
 from corolistener.logs.catalogue import severity_of
 from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.status import status_frame
@@ -26,6 +28,8 @@ class Chronicled:
     def __init__(self, store: Path, *begin: str, skew_s: int = 0) -> None:
         self.store, self.skew_s, self.teller = store, skew_s, Teller()
         self.scribes: list[Scribe] = []
+        self.files: dict[int, tuple[object, float]] = {}
+        """The tracker's memory on each node's disk, with its modification time."""
         self.teller.play(list(begin))
         self._attach()
         self.teller.play(["advance 2s"])
@@ -35,14 +39,17 @@ class Chronicled:
         return START + timedelta(milliseconds=self.teller.w.heap.now)
 
     def play(self, *commands: str) -> None:
-        """Run the rest of the scenario, and write the events to the store."""
+        """Run more of the scenario, and write the events to the store."""
         self.teller.play(list(commands))
         for scribe in self.scribes:
             scribe.recorder.close(60)
+            scribe.open()
 
     def _attach(self) -> None:
         known = [scribe.daemon for scribe in self.scribes]
         self.scribes += [Scribe(self, each) for each in self.teller.w.daemons.values() if each not in known]
+        for scribe in self.scribes:
+            scribe.remember()
         self.teller.w.heap.after(AFTER_MS, self._attach)
 
 
@@ -51,22 +58,31 @@ class Scribe:
 
     def __init__(self, cluster: Chronicled, daemon: Any) -> None:
         self.cluster, self.daemon, self.core, self.due = cluster, daemon, daemon.pump.core, False
-        origin = Origin(daemon.config.me, daemon.config.boot)
-        self.recorder = Recorder(Place(str(cluster.store)), Limits(36_500, 10**6), origin, lambda code, **why: print(code, why))
+        self.ended = False
+        config = daemon.config
+        self.open()
+        self.memory = memory.recalled(*cluster.files.get(config.me, ({}, 0)), config.boot, self.wall(0), daemon.now())
         self.chronicle = Chronicle(
-            self.core, lambda: status_frame(self.core.status(daemon.now()), 0, None), daemon.now, self.write
+            self.core, lambda: status_frame(self.core.status(daemon.now()), 0, None), daemon.now, self.write, self.memory
         )
         self.write("started", daemon.now(), self.core.state.group.ring)
         self.following = daemon.pump.journal.followed(self.stepped)
         self.following.__enter__()
         self.survey()
 
+    def open(self) -> None:
+        place, origin = Place(str(self.cluster.store)), Origin(self.daemon.config.me, self.daemon.config.boot)
+        self.recorder = Recorder(place, Limits(36_500, 10**6), origin, lambda code, **why: print(code, why))
+
+    def wall(self, instant: int) -> float:
+        skew_s = self.daemon.config.me * self.cluster.skew_s
+        return float(self.cluster.time.timestamp() - (self.daemon.now() - instant) / 1000 - skew_s)
+
     def write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
-        wall = (
-            self.cluster.time.timestamp() - (self.daemon.now() - instant) / 1000 - self.daemon.config.me * self.cluster.skew_s
-        )
         texts = tuple((name, str(value)) for name, value in fields.items())
-        self.recorder.add(Record(Moment(wall, instant, ring), logging.getLevelName(severity_of(code)), code, texts))
+        self.recorder.add(
+            Record(Moment(self.wall(instant), instant, ring), logging.getLevelName(severity_of(code)), code, texts)
+        )
 
     def stepped(self, step: Entry) -> None:
         for note in step.actions:
@@ -80,3 +96,10 @@ class Scribe:
         self.due = False
         if self.daemon.alive:
             list(self.chronicle.survey())
+
+    def remember(self) -> None:
+        config = self.daemon.config
+        if (self.daemon.alive or self.memory.left) and not self.ended and self.memory.down_at is None and self.memory.epoch[0]:
+            data = json.loads(json.dumps(memory.dumped(self.memory, config.boot, self.wall(0))))
+            self.cluster.files[config.me] = data, self.wall(self.daemon.now())
+        self.ended = not self.daemon.alive

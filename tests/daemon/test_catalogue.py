@@ -16,7 +16,7 @@ INDIRECT = {
     "core/mastership": {"lock-taken": "lock", "lock-released": "lock"},
     "daemon/control/connection": dict.fromkeys(("control-bad-frame", "control-error", "control-slow"), "pid uid"),
     "daemon/control/budgets": dict.fromkeys(("control-bad-frame", "control-error", "control-slow", "control-full"), "times"),
-    "history/incident_tracker": {
+    "history/chronicle": {
         "action": "action vm node to former lock generation version reason",
         "cluster-state": "answer",
     },

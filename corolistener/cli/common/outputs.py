@@ -68,14 +68,24 @@ class Event(TypedDict):
     boot_ms: Annotated[int, "Time since the node booted, in milliseconds. Unlike the date, it never decreases."]
 
 
-class Incident(TypedDict):
-    """The loss of nodes or of a lease."""
+class Failure(TypedDict):
+    """One failure in an incident."""
 
-    id: Annotated[str, "Id of the incident. It is the cluster's last `epoch` before the failure."]
+    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink or ring-link."]
+    nodes: Annotated[list[int], "Ids of the nodes concerned. A handover has the former and the next master."]
+    what: Annotated[str, "The duty (address, database or service), the device, or the link's number. Otherwise empty."]
+    why: Annotated[str, "The reason that the node reported, or an empty string."]
+
+
+class Incident(TypedDict):
+    """A failure, and all further failures before the cluster had recovered."""
+
+    id: Annotated[str, "Id of the incident. It is the cluster's last `epoch` before a loss, or the `epoch` and a number."]
     began: Annotated[str, "Time of the last sign of life before the failure, in UTC (ISO 8601)."]
     ms: Annotated[int | None, "Duration of the incident in milliseconds. Null if no end is recorded."]
     lost: Annotated[list[int], "Ids of the lost nodes."]
     quorum_kept: Annotated[bool, "Whether at least one responding node kept its lease during the incident."]
+    failures: Annotated[list[Failure], "The distinct failures, oldest first."]
 
 
 class LastWords(TypedDict):
@@ -116,11 +126,25 @@ class Outage(TypedDict):
     why: Annotated[str, "Why no node could take the VM, or an empty string."]
 
 
+class Downtime(TypedDict):
+    """A period in which the manager did not serve."""
+
+    was: Annotated[int, "Id of the master before the period."]
+    node: Annotated[int | None, "Id of the master after the period."]
+    down_ms: Annotated[int, "When the failure was noticed, or the last sign of life of a lost master."]
+    up_ms: Annotated[int | None, "When the cloud IP, the database and the service worked again."]
+    exact: Annotated[bool, "False if the period begins with a last sign of life, and so is an upper bound."]
+
+
 class Report(Incident):
     """An incident in detail."""
 
     summary: Annotated[list[Milestone], "The main events of the incident."]
     vms: Annotated[list[Outage], "The VMs that did not run for some time."]
+    manager: Annotated[list[Downtime], "The periods in which the manager did not serve."]
+    lost_transactions: Annotated[
+        int | None, "Commits that the new primary never received. Null without a database, or until all are counted."
+    ]
     last_words: Annotated[list[LastWords], "The last-words log entries. Each item has the key node and the entry's fields."]
     timeline: Annotated[
         list[TimelineEntry],

@@ -1,4 +1,4 @@
-"""Show the timeline of a failure, from the failed node's last sign of life until its VMs run again, and the VMs' downtime.
+"""Show the timeline of a failure, from the failed node's last sign of life until the manager and the VMs run, and its cost.
 
 The other nodes are asked for their events, so the answer is the same on every node."""
 
@@ -13,9 +13,25 @@ from corolistener.cli.common.history_text import last_words, meaning, seconds, w
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.history.stores import QUICK_S, Found, Stores
 from corolistener.effects.store.reader import Wanted
+from corolistener.effects.store.record import MANAGER
 from corolistener.effects.store.sharing import During, Newest
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.history.incidents import MARKS, MILESTONES, Incident, Step, incidents, nodes_of, outages, timeline
+from corolistener.history import costs
+from corolistener.history.incidents import (
+    DUTY,
+    HANDOVER,
+    MARKS,
+    MILESTONES,
+    NODES,
+    POWER,
+    UPLINK,
+    Incident,
+    Mark,
+    Step,
+    incidents,
+    key_of,
+    timeline,
+)
 from corolistener.logs.line import fields_of_nodes, line_of
 from corolistener.wire.control.arguments import one_line
 
@@ -27,6 +43,8 @@ The margin is needed because nodes detect a failure at different times.
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
+NAMED_MOST = 3
+"""The number of failures that the heading of an incident names."""
 NONE = "no incident is recorded"
 
 
@@ -43,7 +61,7 @@ def arguments(parser: Parser) -> None:
 
 
 def _id(text: str) -> str:
-    if not re.fullmatch(r"[0-9]+\.[0-9]+", text):
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+){1,2}", text):
         raise argparse.ArgumentTypeError(
             f"expected an id such as 12.0, as `corolistener incident list` shows it, found {text!r}"
         )
@@ -67,7 +85,7 @@ def run(args: argparse.Namespace) -> int:
         lines = _list(frame, stores.names)
     else:
         at = _chosen(found, getattr(args, "id", None), missing)
-        frame = _report(stores, found[at], next(iter(found[at + 1 :]), None))
+        frame = _report(stores, found, at)
         lines = _show(frame, stores.names)
     print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
     return 0
@@ -76,7 +94,7 @@ def run(args: argparse.Namespace) -> int:
 def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
     """Return the index of the incident with the id `wanted`. If `wanted` is None, choose the newest. Raises RequestRefused."""
     for at in reversed(range(len(found))):
-        if wanted is None or any(each["fields"]["incident"] == wanted for each in found[at].losses):
+        if wanted is None or any(each.id == wanted for each in found[at].marks):
             return at
     for why in missing:
         complain(why)
@@ -88,24 +106,34 @@ def _silent(found: Found) -> list[str]:
 
 
 def _heading(incident: Incident) -> outputs.Incident:
-    began = incident.began.isoformat(timespec="milliseconds")
+    began = incident.marks[0].began.isoformat(timespec="milliseconds")
     return {
         "id": incident.id,
         "began": began,
         "ms": incident.ms,
         "lost": list(incident.lost),
         "quorum_kept": incident.quorum_kept,
+        "failures": list(
+            {(each.kind, each.nodes, each.node, each.other, each.what): _failure(each) for each in incident.witnesses}.values()
+        ),
     }
 
 
-def _report(stores: Stores, incident: Incident, following: Incident | None) -> outputs.Report:
+def _failure(mark: Mark) -> outputs.Failure:
+    nodes = mark.nodes if mark.kind in (NODES, POWER) else filter(None, (mark.node, mark.other))
+    return {"kind": mark.kind, "nodes": list(nodes), "what": mark.what, "why": mark.why}
+
+
+def _report(stores: Stores, every: list[Incident], at: int) -> outputs.Report:
+    incident = every[at]
+    following = next((each for each in every[at + 1 :] if each.of_links == incident.of_links), None)
     found = stores.everywhere(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
     steps = timeline(incident, found.events.values(), following)
     missing = _silent(found) + [
         f"{who}: some events are left out; `corolistener events` shows all of them" for who in found.shortened
     ]
-    for node in sorted(set(incident.lost) - {each["node"] for each in (*incident.losses, *incident.words)}):
-        missing.append(f"{vm_text.called(stores.names, node)} has no record of its own failure, so the cause is not known")
+    lost = _transactions(stores, incident, every)
+    missing += _unknown(incident, steps, lost, stores.names)
     return {
         **_heading(incident),
         "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],
@@ -120,12 +148,39 @@ def _report(stores: Stores, incident: Incident, following: Incident | None) -> o
                 "state": it.state,
                 "why": it.why,
             }
-            for it in outages(incident, steps)
+            for it in costs.outages(incident, steps)
         ],
+        "manager": [
+            {"was": it.was, "node": it.node, "down_ms": it.down_ms, "up_ms": it.up_ms, "exact": it.exact}
+            for it in costs.downtimes(incident, steps)
+        ],
+        "lost_transactions": None if lost is None or lost.uncounted else lost.counted,
         "last_words": [{"node": each["node"], "fields": each["fields"]} for each in incident.words],
         "timeline": [_step(step) for step in steps if step.row["severity"] != "DEBUG"],
         "missing": missing,
     }
+
+
+def _unknown(incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str]) -> Iterator[str]:
+    """Yield what the events do not show, although all stores may have answered."""
+    silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
+    for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
+        yield f"{vm_text.called(names, node)} has no record of its own failure, so the cause is not known"
+    for node in sorted(costs.unattended(steps) & silent) if incident.ms is None else ():
+        yield f"{vm_text.called(names, node)} is up without a daemon, so it is not known whether its VMs run"
+    if lost is not None:
+        least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
+        for node in lost.uncounted:
+            yield f"{vm_text.called(names, node)} has not counted the transactions that only its database had{least}"
+
+
+def _transactions(stores: Stores, incident: Incident, every: list[Incident]) -> costs.Transactions | None:
+    """Return the lost transactions, or None if no database is known."""
+    database = any("database" in (each.duties or ()) for each in incident.marks)
+    if not incident.formers or not (database or any(each.duties is None for each in incident.marks)):
+        return costs.Transactions(0, []) if database else None
+    rows = stores.everywhere(Newest(Wanted(codes=(costs.DISCARDED, costs.FOLLOWS))), QUICK_S).events.values()
+    return costs.transactions(incident, every, rows) if database or rows else None
 
 
 def _step(step: Step) -> outputs.TimelineEntry:
@@ -142,12 +197,13 @@ def _step(step: Step) -> outputs.TimelineEntry:
 
 def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
     """Yield (time in ms, description) for each main event of the incident."""
-    witnesses = incident.witnesses
+    witnesses = {key_of(each.row): each for each in incident.witnesses}
     for ms, row in steps:
         code, fields, who = row["code"], row["fields"], vm_text.called(names, row["node"])
-        if row in witnesses and (lost := nodes_of(row)):
-            former = f"; {vm_text.called(names, fields['former'])} was master" if fields["former"] else ""
-            yield ms, f"{who} detects the loss of {_nodes(lost, names)}{former}"
+        if (mark := witnesses.get(key_of(row))) is not None:
+            yield from ((ms, text) for text in _noticed(mark, names))
+        elif code == MANAGER and fields == {"node": str(row["node"]), "serves": "True"}:
+            yield ms, f"the manager serves on {who}"
         elif code == "proven":
             by = f" ({fields['by']})" if fields["proof"] == "operator" else ""
             yield ms, f"{vm_text.called(names, fields['node'])} runs nothing: {render.word(render.PROOF, fields['proof'])}{by}"
@@ -165,9 +221,41 @@ def _nodes(nodes: list[int], names: dict[int, str]) -> str:
     return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
 
 
+def _noticed(mark: Mark, names: dict[int, str]) -> Iterator[str]:
+    who = vm_text.called(names, mark.by)
+    if mark.kind == POWER:
+        yield f"{who} is back, and finds that all nodes were down"
+    elif mark.kind != NODES:
+        yield _failed(_failure(mark), names) + (f": {mark.why}" if mark.why else "")
+    elif mark.nodes:
+        former = f"; {vm_text.called(names, mark.node)} was master" if mark.node else ""
+        yield f"{who} detects the loss of {_nodes(list(mark.nodes), names)}{former}"
+
+
+def _failed(failure: outputs.Failure, names: dict[int, str]) -> str:
+    """Return the description of a failure on a node that stayed a member."""
+    kind, what, (node, *others) = failure["kind"], failure["what"], (vm_text.called(names, each) for each in failure["nodes"])
+    if kind == DUTY:
+        return f"failure of the {'cloud IP' if what == 'address' else what} on {node}"
+    if kind == HANDOVER:
+        return " to ".join((f"handover from {node}", *others))
+    return (
+        f"loss of the uplink of {what} on {node}"
+        if kind == UPLINK
+        else f"loss of ring link {what} between {node} and {others[0]}"
+    )
+
+
 def _what(frame: outputs.Incident, names: dict[int, str]) -> str:
-    lost = [vm_text.called(names, node) for node in frame["lost"]] + ([] if frame["quorum_kept"] else ["the quorum"])
-    return f"loss of {vm_text.enumerated(lost)}" if frame["lost"] else "loss of a lease"
+    power = any(each["kind"] == POWER for each in frame["failures"])
+    nodes = sorted({node for each in frame["failures"] if each["kind"] == NODES for node in each["nodes"]})
+    lost = [vm_text.called(names, node) for node in nodes] + ([] if frame["quorum_kept"] or power else ["the quorum"])
+    losses = {
+        NODES: f"loss of {vm_text.enumerated(lost)}" if nodes else "loss of a lease",
+        POWER: "power loss or crash of all nodes",
+    }
+    texts = list(dict.fromkeys(losses.get(each["kind"]) or _failed(each, names) for each in frame["failures"]))
+    return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
 
 
 def _list(frame: outputs.Incidents, names: dict[int, str]) -> Iterator[str]:
@@ -183,12 +271,10 @@ def _show(frame: outputs.Report, names: dict[int, str]) -> Iterator[str]:
     took = "no end is recorded" if frame["ms"] is None else f"over after {render.duration(frame['ms'])}"
     yield f"incident {frame['id']}: {_what(frame, names)} at {when(frame['began'])}; {took}"
     words = (last_words(vm_text.called(names, each["node"]), each["fields"]) for each in frame["last_words"])
-    vms = [_outage(each, names) for each in frame["vms"]]
+    origin = "the last sign of life" if frame["failures"][0]["kind"] in (NODES, POWER) else "the failure was noticed"
     parts = {
-        "what happened, after the last sign of life": [f"{seconds(each['ms'])}  {each['text']}" for each in frame["summary"]],
-        "what it cost": list(render.table([("vm", "was on", "downtime", "then"), *vms]))
-        if vms
-        else ["no VM is known to have stopped"],
+        f"what happened, after {origin}": [f"{seconds(each['ms'])}  {each['text']}" for each in frame["summary"]],
+        "what it cost": list(_costs(frame, names)),
         "last words": [line for lines in words for line in lines],
         "what is missing": frame["missing"],
         "what each node saw": list(_timeline(frame["timeline"], names)),
@@ -197,13 +283,31 @@ def _show(frame: outputs.Report, names: dict[int, str]) -> Iterator[str]:
         yield from ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ()
 
 
+def _costs(frame: outputs.Report, names: dict[int, str]) -> Iterator[str]:
+    for each in frame["manager"]:
+        if each["node"] is None:
+            yield f"the manager stopped on {vm_text.called(names, each['was'])}, and is not known to serve again"
+        else:
+            yield f"the manager was down for {_downtime(each)}, and then served on {vm_text.called(names, each['node'])}"
+    if (count := frame["lost_transactions"]) is not None:
+        yield f"the database lost {count or 'no'} transaction{'s' * (count != 1)}"
+    vms = [_outage(each, names) for each in frame["vms"]]
+    yield from render.table([("vm", "was on", "downtime", "then"), *vms]) if vms else ["no VM is known to have stopped"]
+
+
+def _downtime(period: outputs.Outage | outputs.Downtime) -> str:
+    if period["up_ms"] is None:
+        return "no end"
+    ms = period["up_ms"] - period["down_ms"]
+    return ("" if period["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
+
+
 def _outage(vm: outputs.Outage, names: dict[int, str]) -> tuple[str, ...]:
-    name, was = vm["vm"], vm_text.called(names, vm["was"])
     if vm["up_ms"] is None:
-        return name, was, "no end", f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
-    ms = vm["up_ms"] - vm["down_ms"]
-    downtime = ("" if vm["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
-    return name, was, downtime, f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
+        then = f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
+    else:
+        then = f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
+    return vm["vm"], vm_text.called(names, vm["was"]), _downtime(vm), then
 
 
 def _timeline(steps: list[outputs.TimelineEntry], names: dict[int, str]) -> Iterator[str]:

@@ -8,7 +8,7 @@ from corolistener.core.fencing import agents
 from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.backoff import Backoff
-from corolistener.core.model.health import WHY_MOST, Health
+from corolistener.core.model.health import WHY_MOST, Condition, Health
 from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Probed, UplinksChanged
@@ -113,7 +113,9 @@ def health(s: MastershipScope) -> Health:
     """Return this node's health report."""
     ability = s.ability
     gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why
-    return Health(gave_up, ability.uplinks, s.connectivity.ring_links.down)
+    repairing = {duty.name.value for duty in s.duties.all() if duty.watch.failure}
+    failed = [(it.duty, it.why) for it in s.duties.report if it.condition is Condition.FAILED and it.duty in repairing]
+    return Health(gave_up, ability.uplinks, s.connectivity.ring_links.down, tuple(failed))
 
 
 def say(s: MastershipScope) -> None:

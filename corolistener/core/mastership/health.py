@@ -54,7 +54,8 @@ def _hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
         yield s.duties.service, serving.hook
 
 
-def _watched(s: MastershipScope) -> list[Duty]:
+def watched(s: MastershipScope) -> list[Duty]:
+    """Return the configured duties that must work for the manager to serve."""
     return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _hooks(s)]
 
 
@@ -89,7 +90,7 @@ def heard(s: MastershipScope, sender: NodeId, duties: tuple[DutyHealth, ...]) ->
 def finished(s: MastershipScope, duty: Duty, outcome: Outcome, now: Instant) -> None:
     """Record the outcome of an action that takes a duty."""
     watch = duty.watch
-    if not duty.toward or not s.role.acting or outcome.result is Result.SUPERSEDED or duty not in _watched(s):
+    if not duty.toward or not s.role.acting or outcome.result is Result.SUPERSEDED or duty not in watched(s):
         return
     watch.check_anew()
     watch.why = outcome.why[-WHY_MOST:]
@@ -112,9 +113,9 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         _fail(s, s.duties.address, why, False, now)
     for duty, hook in _hooks(s):
         _judge(s, duty, hook, now)
-    for duty in _watched(s):
+    for duty in watched(s):
         _recover(s, duty, now)
-    if s.ability.gave_up and (s.duties.paused or all(_works_for(duty, STABLE_MS, now) for duty in _watched(s))):
+    if s.ability.gave_up and (s.duties.paused or all(_works_for(duty, STABLE_MS, now) for duty in watched(s))):
         ability.forgive(s)
 
 
@@ -205,7 +206,7 @@ def _condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
 
 def report(s: MastershipScope, now: Instant) -> None:
     """Update the state of the watched duties, which the heartbeats of the acting master carry."""
-    s.duties.report = tuple(_reported(s, duty, now) for duty in _watched(s)) if s.role.acting else ()
+    s.duties.report = tuple(_reported(s, duty, now) for duty in watched(s)) if s.role.acting else ()
 
 
 def _reported(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
@@ -222,7 +223,7 @@ def deadline(s: MastershipScope) -> list[Instant]:
     if not s.role.acting:
         return []
     at = [_started_by(s, duty.watch, hook) for duty, hook in _hooks(s) if duty.watch.works is False]
-    for watch in (duty.watch for duty in _watched(s)):
+    for watch in (duty.watch for duty in watched(s)):
         at += [Instant(watch.since + FORGIVEN_MS)] * bool(watch.failures)
         at += [Instant(watch.since + STABLE_MS)] * bool(s.ability.gave_up)
     return at

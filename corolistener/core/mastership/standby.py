@@ -33,6 +33,8 @@ def stale(s: MastershipScope) -> bool:
 def proceed(s: MastershipScope, now: Instant) -> None:
     """Make the local database server a standby of the master's server. Wait if the local server may still be primary."""
     me, master = s.entry(s.me), s.elected.master
+    if s.role.acting:
+        s.out.told.pop("standby", None)  # a former primary must log that it follows again, even the same node as before
     primary = s.entry(master) if master not in (None, s.me) else None
     if not s.config.serving.promotes or me is None or me.replication is False or primary is None:
         return

@@ -16,6 +16,8 @@ class Standing:
     """True if this node still held master duties or managed VMs while it had no lease."""
     primary_joined: bool = False
     """True if `PrimaryViewJoined` has already been reported for the current view."""
+    left_behind: int = 0
+    """How many views this daemon has joined after the cluster had continued without it."""
 
     def hold(self, resources: bool) -> None:
         """Record whether this node holds master duties or managed VMs while it has no lease."""

@@ -24,7 +24,7 @@ from corolistener.core.model.quorum import wholes
 from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Departure, GroupChanged, QuorumChanged, RingChanged, VotesCounted
-from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.log_codes import LeaseLost, NodeLost, NoteCode
 from corolistener.core.protocol.messages import Absent, Heartbeat, Released, Verdict
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId
@@ -61,7 +61,8 @@ def tell_lost(
     """
     for node in nodes:
         if node != s.me:
-            s.out.note(NoteCode.LEFT, node=node, master=node == s.elected.master)
+            master = node == s.elected.master
+            s.out.note(NoteCode.LEFT, NodeLost(node, master), node=node, master=master)
     if not nodes:
         return
     yield NodesLost(nodes, frozenset(alive), pending or {})
@@ -137,7 +138,7 @@ def end_lease(s: MembershipScope, reason: Reason) -> Facts:
     if s.lease.ends is None and s.standing.epoch == Epoch():
         return
     if s.lease.ends is not None:
-        s.out.note(NoteCode.LEASE_ENDED, reason=reason.value)
+        s.out.note(NoteCode.LEASE_ENDED, None if reason is Reason.LEAVING else LeaseLost(), reason=reason.value)
         s.lease.ended_at = s.lease.ends
     s.lease.ends = None
     s.standing.lease_expired = s.out.hello = True
@@ -223,6 +224,7 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
         s.out.hello = mine.capacity != s.config.vms.capacity
     s.standing.primary_joined = False
+    s.standing.left_behind += s.me in formed.left_behind
     s.lease.next_at = now  # all members send a heartbeat now, which confirms the first lease at once
     yield ViewFormed(formed)
 

@@ -38,11 +38,13 @@ class Health:
     - `gave_up`: True if the member is unable to be master only because a duty has failed repeatedly.
     - `uplinks`: the network devices that do not reach the network, each with the reason.
     - `links`: the ring links that are down although another link to that node works, as (node, link number).
+    - `failed`: the duties that this master is repairing, each with the reason.
     """
 
     gave_up: bool = False
     uplinks: tuple[tuple[str, str], ...] = ()
     links: tuple[tuple[NodeId, int], ...] = ()
+    failed: tuple[tuple[str, str], ...] = ()
 
     @property
     def cut_off(self) -> dict[str, str]:

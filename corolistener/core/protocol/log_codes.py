@@ -3,13 +3,29 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from corolistener.ids import NodeId
+
+
+@dataclass(frozen=True, slots=True)
+class NodeLost:
+    """A node has left the view without a graceful leave. `master` is True if it was the master."""
+
+    node: NodeId
+    master: bool
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseLost:
+    """This node's lease has ended, although the node is not leaving."""
+
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A log entry. The core writes to the log only through `Note` actions."""
+    """A log entry. The core writes to the log only through `Note` actions. `loss` is for history/incident_tracker."""
 
     code: "NoteCode"
     fields: tuple[tuple[str, str], ...] = ()
+    loss: NodeLost | LeaseLost | None = None
 
 
 class NoteCode(Enum):

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from corolistener.core.protocol.actions import Action
-from corolistener.core.protocol.log_codes import Note, NoteCode
+from corolistener.core.protocol.log_codes import LeaseLost, NodeLost, Note, NoteCode
 from corolistener.ids import Ticket
 
 
@@ -50,8 +50,8 @@ class Out:
     def do(self, action: Action) -> None:
         self.actions.append(action)
 
-    def note(self, code: NoteCode, **fields: object) -> None:
-        self.actions.append(Note(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items())))
+    def note(self, code: NoteCode, loss: NodeLost | LeaseLost | None = None, /, **fields: object) -> None:
+        self.actions.append(Note(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()), loss))
 
     def take(self) -> list[Action]:
         taken, self.actions = self.actions, []

@@ -1,6 +1,7 @@
 """Copies every log entry of the daemon, and the core's actions and state changes, to the event store."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,11 +11,13 @@ from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.daemon.node.last_words import LastWords
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
+from corolistener.effects.store.last_words import WordsFile, load
 from corolistener.effects.store.record import Limits, Moment, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
 from corolistener.engine.pump import Pump
-from corolistener.history.incident_tracker import Chronicle
+from corolistener.history import memory
+from corolistener.history.chronicle import Chronicle
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.wire.answers.status import Status
@@ -27,6 +30,10 @@ REST = 20
 """Ratio of sleep time to work time while recording history. This limits recording to 5 % of the event loop's time."""
 INTAKE = "events"
 """Name of the file in the run directory that buffers events for the store (effects/store/intake)."""
+MEMORY = "incidents"
+"""Name of the file in the state directory that has the open incidents and the last sign of life (history/memory)."""
+ALIVE_S = 10.0
+"""Interval in seconds at which that file gets a new modification time. It dates a loss of all power."""
 
 
 class History:
@@ -40,6 +47,9 @@ class History:
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)
         log.keep = self._keep
         self._words.tell()  # log the stored reason for the last node reset before a new reason overwrites it
+        self._boot, self._booted = boot, time.time() - now() / 1000
+        self._memory = memory.recalled(*load(settings.paths.state, MEMORY), boot, self._booted, now())
+        self._file = WordsFile(settings.paths.state, lambda why: log.say("last-words-not-written", why=why), MEMORY)
 
     def start(self) -> None:
         if self._recorder is not None:
@@ -47,7 +57,7 @@ class History:
 
     async def follow(self, pump: Pump, status: Callable[[], Status]) -> None:
         """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
-        chronicle, news = Chronicle(pump.core, status, now, self._write), asyncio.Event()
+        chronicle, news = Chronicle(pump.core, status, now, self._write, self._memory), asyncio.Event()
 
         def stepped(step: Entry) -> None:
             if any(isinstance(action, FeedWatchdog) and action.until is not None for action in step.actions):
@@ -61,19 +71,32 @@ class History:
         try:
             with pump.journal.followed(stepped):
                 while True:
-                    await news.wait()
-                    await asyncio.sleep(AFTER_S)
-                    news.clear()
-                    await _gently(chronicle.survey())
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(ALIVE_S):
+                            await news.wait()
+                    if news.is_set():
+                        await asyncio.sleep(AFTER_S)
+                        news.clear()
+                        await _gently(chronicle.survey())
+                    self._remember()
         finally:
             chronicle.flush()
+            self._remember()
+
+    def _remember(self) -> None:
+        """Save the tracker's memory. The memory of a boot that went down is kept until this daemon has joined a view."""
+        if abs((booted := time.time() - now() / 1000) - self._booted) > 1:  # the wall clock was set
+            self._booted = booted
+        if self._recorder is not None and self._memory.down_at is None and self._memory.epoch[0]:
+            self._file.put(memory.dumped(self._memory, self._boot, self._booted))
 
     def close(self) -> None:
         """Write the queued events. Blocks for at most CLOSE_S."""
         end = time.monotonic() + CLOSE_S
         if self._recorder is not None:
             self._recorder.close(CLOSE_S)
-        self._words.close(max(0.0, end - time.monotonic()))
+        for file in (self._words, self._file):
+            file.close(max(0.0, end - time.monotonic()))
 
     def _keep(self, record: Record) -> None:
         self._words.heard(record)

@@ -2,14 +2,15 @@
 
 The log and the store are not synced to disk, so the entries that explain a reset would be lost. This file is synced. It is
 written as soon as the node is at risk of a reset, and removed when the risk has passed. A separate thread writes and removes
-the file, because a disk may hang.
+the file, because a disk may hang. The incident tracker's memory (history/memory) is kept in the same way.
 """
 
 import contextlib
 import json
+import os
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from corolistener.host import files
@@ -21,24 +22,32 @@ Words = dict[str, str]
 
 def read(directory: str) -> Words:
     """Return the fields of the file `last-words` in the state directory; empty if the file is missing or damaged. Blocks."""
+    return {name: str(value) for name, value in load(directory, NAME)[0].items()}
+
+
+def load(directory: str, name: str) -> tuple[dict[str, object], float]:
+    """Return the content of a `WordsFile`, and the Unix time of its last `put`; empty if it is missing or damaged. Blocks."""
+    path = Path(directory, name)
     with contextlib.suppress(OSError, ValueError, AttributeError):
-        found = json.loads(files.read(Path(directory, NAME), SIZE_MOST, follow=False)[0])
-        return {name: str(value) for name, value in found.items()}
-    return {}
+        return dict(json.loads(files.read(path, SIZE_MOST, follow=False)[0]).items()), path.stat().st_mtime
+    return {}, 0.0
 
 
 class WordsFile:
-    """Writes the file `last-words`. When writes begin to fail, the writer thread passes the reason to `failed`."""
+    """Writes a JSON object to the file `name`. When writes begin to fail, the writer thread passes the reason to `failed`."""
 
-    def __init__(self, directory: str, failed: Callable[[str], None]) -> None:
-        self._path, self._failed = Path(directory, NAME), failed
+    def __init__(self, directory: str, failed: Callable[[str], None], name: str = NAME) -> None:
+        self._path, self._failed = Path(directory, name), failed
         self._waiting: queue.SimpleQueue[bool] = queue.SimpleQueue()
-        self._words: Words = {}
-        self._thread = threading.Thread(target=self._write, name=NAME, daemon=True)
+        self._words: Mapping[str, object] = {}
+        self._thread = threading.Thread(target=self._write, name=name, daemon=True)
         self._thread.start()
 
-    def put(self, words: Words) -> None:
-        """Replace the content of the file, or remove the file if `words` is empty. Never blocks."""
+    def put(self, words: Mapping[str, object]) -> None:
+        """Replace the content of the file, or remove the file if `words` is empty. Never blocks.
+
+        If the content is unchanged, only the modification time is set, which does not wait for the disk.
+        """
         self._words = words
         if self._waiting.empty():
             self._waiting.put(True)
@@ -49,15 +58,17 @@ class WordsFile:
         self._thread.join(limit_s)
 
     def _write(self) -> None:
-        failing = False
+        failing, written = False, None
         while self._waiting.get():
             try:
-                if words := self._words:
+                if (words := self._words) and words == written and not failing:
+                    os.utime(self._path, follow_symlinks=False)
+                elif words:
                     files.put(self._path, json.dumps(words).encode(), files.Owner(0o600), self._path.with_suffix(".new"))
                 else:
                     self._path.unlink(missing_ok=True)
                     files.sync_directory(self._path.parent)
-                failing = False
+                failing, written = False, words
             except OSError as error:
                 if not failing:
                     self._failed(files.words(error, self._path))

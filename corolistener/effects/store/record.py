@@ -3,6 +3,7 @@ because the event loop uses this module."""
 
 import json
 from datetime import UTC, datetime
+from math import inf
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
@@ -15,6 +16,7 @@ LOCK_S = 10.0
 """How long to wait for another process to unlock the SQLite file."""
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
 LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
+FAILURE, MANAGER = "incident-failure", "incident-manager"
 """Codes of the events that are evaluated by programs, not only shown to users. See logs/catalogue."""
 POSTGRESQL: dict[str, str | int] = {
     "connect_timeout": 5,
@@ -82,6 +84,11 @@ class Limits(NamedTuple):
 def epoch_of(text: str) -> tuple[int, ...]:
     """Convert an epoch or an incident id, such as `12.0`, to a tuple of numbers for comparison. Raises ValueError."""
     return tuple(map(int, text.split(".")))
+
+
+def order_of(incident: str) -> tuple[float, ...]:
+    """Return a key that sorts the ids of failures by time. The loss `12.0` ends the epoch in which `12.0.1` happened."""
+    return (*epoch_of(incident), inf)
 
 
 def storable(text: str) -> str:

@@ -8,7 +8,7 @@ from datetime import datetime
 import msgspec
 
 from corolistener.effects.store.reader import Past, Reader, Row, Wanted
-from corolistener.effects.store.record import CLUSTER_STATE, LOSS, epoch_of, storable
+from corolistener.effects.store.record import CLUSTER_STATE, FAILURE, LOSS, order_of, storable
 from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
 
@@ -97,10 +97,14 @@ def look_up(place: str, question: Question) -> Sent:
 
 
 def _during(reader: Reader, question: During) -> Sent:
-    epoch, first = epoch_of(question.incident), dict[int, Row]()
-    for each in reader.arrived(Wanted(codes=(LOSS, CLUSTER_STATE)), 0):
+    begin, first = order_of(question.incident), dict[int, Row]()
+    for each in reader.arrived(Wanted(codes=(LOSS, FAILURE, CLUSTER_STATE)), 0):
         fields = each["fields"]
-        if epoch_of(fields["incident"]) >= epoch if each["code"] == LOSS else epoch_of(fields["epoch"]) > epoch:
+        if (
+            order_of(fields["epoch"])[:2] > begin[:2]
+            if each["code"] == CLUSTER_STATE
+            else order_of(fields["incident"]) >= begin
+        ):
             first.setdefault(each["node"], each)
     preferred, others, complete = [], [], True
     for start in first.values():

@@ -14,6 +14,7 @@ from lab import postgres
 from lab.audit import why_answers
 from lab.conftest import MakeCluster
 from lab.machine import CHECKOUT
+from lab.membership.test_watched import kill_service
 from lab.node import Node
 from lab.stories import CALM, FENCING, PATIENT, QUICK, noted, refused, settled
 from lab.vm_stories import vms
@@ -201,3 +202,26 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
             "n1 asks the others",
         )
         wait_for(lambda: "went down: watchdog-starves" in n2.cli("why", "node", "n5").stdout, "`why` has the last words")
+
+
+def test_a_dead_service_and_a_loss_of_all_power_are_incidents(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(daemons=True, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM)
+    n1, _, n3 = cluster.nodes
+    settled(cluster, n1)
+
+    def ended(kind: str) -> dict[str, Any]:
+        found = incident(n3)
+        return found if found.get("ms") and found["failures"][0]["kind"] == kind else {}
+
+    kill_service(n1)
+    report = wait_for(lambda: ended("duty"), "the repair ends the incident", every=0.5)
+    assert [(each["was"], each["node"]) for each in report["manager"]] == [(1, 1)]
+    assert (report["vms"], report["missing"]) == ([], [])
+    for node in cluster.nodes:
+        node.power_off()
+    for node in cluster.nodes:
+        node.power_on(start=True)
+    report = wait_for(lambda: ended("power"), "the loss of power is an incident", 120, every=0.5)
+    assert (report["lost"], [each["up_ms"] > 0 for each in report["manager"]]) == ([1, 2, 3], [True])
+    assert len(n1.cli("events", "--all", "--code", "incident-loss").stdout.splitlines()) >= 2, "each node of the first quorum"
+    assert len(json.loads(n1.cli("incident", "list", "--json").stdout)["incidents"]) == 2

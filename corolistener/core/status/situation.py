@@ -1,0 +1,135 @@
+"""The typed facts from which history/incident_tracker derives incidents. They are cheap enough to read after a step."""
+
+from dataclasses import dataclass, field
+from enum import Enum
+
+from corolistener.core.mastership import health
+from corolistener.core.model.health import Condition
+from corolistener.core.model.levels import WATCHING_SINCE
+from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.view import Epoch
+from corolistener.core.status.health import health_of
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import Instant, NodeId, VmName
+
+
+class Failing(Enum):
+    """What can fail on a node that stays a member."""
+
+    DUTY = "duty"
+    HANDOVER = "handover"
+    UPLINK = "uplink"
+    RING_LINK = "ring-link"
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """A failure that a member reports. `what` names the duty, the device, or the number of the link to the node `other`."""
+
+    kind: Failing
+    node: NodeId
+    what: str
+    other: NodeId | None = None
+    why: str = field(default="", compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """The cluster as this node sees it.
+
+    - `epoch`: this node's last primary view. `left_behind`: how often the cluster has continued without this daemon.
+    - `newest_ring`: the sequence number of the last earlier ring that a member's ledger shows; 0 once the ledger is open.
+    - `complete`: True if the view is formed, and no member's daemon is restarting.
+    - `duties`: the duties that a master must fulfil for the manager to serve.
+    - `serves`: True if the master fulfils them; None if the master's release does not report that.
+    - `unchecked_since`: when this master took its last duty, if a hook cannot confirm that the duty works.
+    - `failures`: what the members report. All members learn of a change at the same position in the message order.
+    - `unable`: the members that cannot be master, each with the reason.
+    """
+
+    epoch: Epoch = Epoch()
+    left_behind: int = 0
+    newest_ring: int = 0
+    leased: bool = False
+    members: tuple[NodeId, ...] = ()
+    complete: bool = False
+    master: NodeId | None = None
+    duties: tuple[str, ...] = ()
+    serves: bool | None = False
+    unchecked_since: Instant | None = None
+    failures: tuple[Failure, ...] = ()
+    unable: tuple[tuple[NodeId, str], ...] = ()
+
+
+def situation_of(s: StatusScope, now: Instant) -> Situation:
+    """Return the current situation."""
+    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.valid(now), health.watched(s)
+    unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
+    return Situation(
+        epoch=s.standing.epoch,
+        left_behind=s.standing.left_behind,
+        newest_ring=max((peer.ledger.seq for peer in peers.values() if peer.ledger.seq < s.group.ring.seq), default=0),
+        leased=leased,
+        members=tuple(peers),
+        complete=s.group.settled and not s.group.pending,
+        master=s.elected.master,
+        duties=tuple(duty.name.value for duty in watched),
+        serves=_serves(s, bool(watched)) if leased or s.role.acting else False,
+        unchecked_since=max((duty.watch.since for duty in watched), default=None) if unchecked else None,
+        failures=tuple(each for node in peers for each in _failures(s, node)),
+        unable=tuple((node, peer.unable) for node, peer in peers.items() if peer.unable),
+    )
+
+
+def _serves(s: StatusScope, has_duties: bool) -> bool | None:
+    master = s.elected.master
+    if master is None or master not in s.group.peers or (master == s.me and not s.role.acting):
+        return False
+    sender, report = (s.me, s.duties.report) if master == s.me else s.duties.heard
+    if master != s.me and s.group.peers[master].protocol < WATCHING_SINCE:
+        return None
+    if master != s.me and has_duties and (sender != master or not report or s.group.peers[master].health.failed):
+        return False
+    return all(each.condition in (Condition.OK, Condition.UNWATCHED) for each in report)
+
+
+def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
+    report = s.group.peers[node].health
+    return [
+        *(Failure(Failing.DUTY, node, duty, why=why) for duty, why in report.failed),
+        *(Failure(Failing.UPLINK, node, device, why=why) for device, why in report.uplinks),
+        *(
+            Failure(Failing.RING_LINK, min(node, other), str(link), max(node, other))
+            for other, link in report.links
+            if other in s.group.peers
+        ),
+    ]
+
+
+def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
+    """Return the failed links that the ring, the cloud IP or VMs need, each with the VMs that are cut off."""
+    users = {(each.node, each.device): each.vms for each in health_of(s).uplinks if each.vms}
+    public = s.config.cloud.device if s.config.cloud is not None else ""
+    return {
+        each: users.get((each.node, each.what), ())
+        for each in failures
+        if each.kind is Failing.RING_LINK
+        or (each.kind is Failing.UPLINK and (each.what == public or (each.node, each.what) in users))
+    }
+
+
+def boot_of(s: StatusScope, node: NodeId) -> str:
+    """Return the id of a node's last known boot; '' if it is unknown."""
+    known = s.group.peers.get(node) or s.replica.ledger.known.get(node)
+    return known.boot if known is not None else ""
+
+
+def vms_lost_with(s: StatusScope, node: NodeId) -> list[VmName]:
+    """Return the VMs that should run on a node, except those that are only moving there, or already run at their target."""
+    return [row.vm.name for row in s.replica.ledger.on(node) if row.on and row.node == node and not _arrived(s, row)]
+
+
+def _arrived(s: StatusScope, row: Placed) -> bool:
+    report = s.group.peers[row.to].inventory.instance_of(row.vm) if row.to in s.group.peers else None
+    return report is not None and report.state is VmState.RUNNING

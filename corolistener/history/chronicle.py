@@ -1,0 +1,128 @@
+"""Records data that is not in the log: the core's actions, the state of nodes and VMs, and incidents.
+
+The recorded entries have the severity DEBUG, so they go only to the event store. During a step of the core, this module only
+collects data. The entries are written later, so that writing does not delay a takeover.
+"""
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from enum import Enum
+
+from corolistener.core.model.health import DutyHealth
+from corolistener.core.model.view import RingId
+from corolistener.core.protocol.actions import Action, Answer, FeedWatchdog, Multicast
+from corolistener.core.protocol.events import Delivered, Finished, TimePassed
+from corolistener.core.protocol.log_codes import Note
+from corolistener.core.protocol.messages import Heartbeat
+from corolistener.core.questions import Questions
+from corolistener.engine.journal import Entry
+from corolistener.history.incident_tracker import Tracker, Write
+from corolistener.history.memory import Memory
+from corolistener.history.overview import overview
+from corolistener.ids import NodeId
+from corolistener.wire.answers.status import Status
+from corolistener.wire.control.vms import vms_frame
+
+PAGE = 50
+"""The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
+FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
+"""The action fields that are saved in the event store. Other fields are omitted because they can contain secrets or files."""
+
+
+class Chronicle:
+    """Records the history of one core.
+
+    - `status`: a callback that returns the daemon's current status.
+    - `now`: a callback that returns the ms since boot.
+    - `memory`: what the previous daemon process has left. It is kept up to date for the next process.
+    """
+
+    def __init__(
+        self, core: Questions, status: Callable[[], Status], now: Callable[[], int], write: Write, memory: Memory
+    ) -> None:
+        self._core, self._status, self._now, self._write = core, status, now, write
+        self._tracker = Tracker(core, now, write, memory)
+        self._heard: dict[NodeId, int] = {}
+        self._duties: dict[NodeId, tuple[DutyHealth, ...]] = {}
+        self._actions: list[tuple[int, RingId, Action]] = []
+        self._answers: dict[object, int] = {}
+        """Hashes of the last recorded states. The key is the name for a VM, the id for a node, and None for the cluster."""
+
+    def stepped(self, step: Entry) -> bool:
+        """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
+        event = step.event
+        news = not isinstance(event, TimePassed | Finished)
+        if isinstance(event, Delivered):
+            self._heard[event.sender] = step.now
+            if isinstance(event.message, Heartbeat):
+                news = self._duties.get(event.sender) != event.message.duties
+                self._duties[event.sender] = event.message.duties
+        for action in step.actions:
+            if isinstance(action, Note):
+                if action.loss is not None:
+                    self._tracker.lost(action.loss, step.now, lambda node: self._heard.get(node, step.now))
+                news = True
+            elif not isinstance(action, Multicast | FeedWatchdog | Answer):
+                self._actions.append((step.now, self._core.ring, action))
+                news = True
+        if news:
+            self._tracker.observe(step.now)
+        return news or self._tracker.due(step.now)
+
+    def flush(self) -> None:
+        """Write the data that was collected since the last call: failures and actions."""
+        actions, self._actions = self._actions, []
+        self._tracker.flush()
+        for instant, ring, action in actions:
+            self._write("action", instant, ring, **_facts(action))
+
+    def survey(self) -> Iterator[None]:
+        """Read the state of the cluster, the nodes and the VMs from the core, and write the changes. Yields after each short
+        piece of work, so that the core can take steps in between."""
+        self._tracker.observe(self._now())
+        self.flush()
+        status, page = self._status(), vms_frame(self._core, {"most": PAGE}, ())
+        cluster, nodes = overview(status, page["nodes"])
+        self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
+        for node in nodes:
+            self._answer("node-state", node["id"], node, node=node["id"])
+        seen: set[object] = {None, *(node["id"] for node in nodes)}
+        while True:
+            for vm in page["vms"]:
+                seen.add(vm["name"])
+                self._answer("vm-state", vm["name"], vm, vm=vm["name"])
+                if vm["state"] == "running" or vm["pause"] == "user" or not vm["on"]:
+                    self._tracker.back(vm["name"], NodeId(vm["node"]), vm["state"] if vm["on"] else "off")
+            if page["more"] is None:
+                break
+            yield
+            self.flush()
+            page = vms_frame(self._core, {"most": PAGE, "after": page["more"]}, ())
+        for key in self._answers.keys() - seen:
+            del self._answers[key]
+            if isinstance(key, str):
+                self._say("vm-state", vm=key, answer="null")
+            else:
+                self._say("node-state", node=key, answer="null")
+        self._tracker.end(seen)
+
+    def _answer(self, code: str, key: object, answer: Mapping[str, object], **fields: object) -> None:
+        text = json.dumps(answer, separators=(",", ":"))
+        if self._answers.get(key) != hash(text):
+            self._answers[key] = hash(text)
+            self._say(code, **fields, answer=text)
+
+    def _say(self, code: str, **fields: object) -> None:
+        self._write(code, self._now(), self._core.ring, **fields)
+
+
+def _facts(action: Action) -> dict[str, object]:
+    found: dict[str, object] = {"action": type(action).__name__}
+    if name := getattr(getattr(action, "vm", action), "name", None):
+        found["vm"] = name
+    if config := getattr(action, "config", None):
+        found["version"] = config.version
+    for key in FACTS:
+        if (value := getattr(action, key, None)) is not None:
+            found[key] = value.value if isinstance(value, Enum) else value
+    return found

@@ -1,0 +1,175 @@
+"""What an incident has cost: the downtime of VMs and of the manager, and the database's lost transactions. Pure functions."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from corolistener.effects.store.reader import Row
+from corolistener.effects.store.record import INCIDENT_VM, MANAGER, epoch_of
+from corolistener.history.incidents import Incident, Step, key_of
+
+DISCARDED, FOLLOWS = "database-discarded", "database-follows"
+STOPPED = ("vm-suspended", "vm-started", "vm-resumed")
+"""The log codes by which a node shows that a VM did not run all the time."""
+
+
+@dataclass(slots=True)
+class Outage:
+    """A period in which a VM did not run.
+
+    - `down_ms`, `up_ms`: the start and the end of the outage. `up_ms` is None if no end is known.
+    - `state`: the VM's last known state (running, off, suspended, forgotten or lost).
+    - `exact`: True if the VM's nodes logged both times. Otherwise the duration is an upper bound.
+    - `why`: the reason why no node took over the VM, or ''.
+    """
+
+    vm: str
+    was: int
+    down_ms: int
+    exact: bool = False
+    node: int | None = None
+    up_ms: int | None = None
+    state: str = "lost"
+    why: str = ""
+
+
+@dataclass(slots=True)
+class Downtime:
+    """A period in which the manager did not serve. `exact` is False if the period begins with a last sign of life."""
+
+    was: int
+    down_ms: int
+    exact: bool
+    node: int | None = None
+    up_ms: int | None = None
+
+
+class Transactions(NamedTuple):
+    """The lost transactions that nodes have counted, and the former primaries that have not counted theirs."""
+
+    counted: int
+    uncounted: list[int]
+
+
+def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
+    """Return the outage of each VM, sorted by name. An outage lasts from the VM's first loss to its last start."""
+    ran_on, alive = _never_stopped(steps), unattended(steps)
+    found = _outages(incident, (step for step in steps if step.row["fields"].get("vm"))) if not incident.of_links else {}
+    stopped = (each for name, each in sorted(found.items()) if name not in ran_on)
+    return [each for each in stopped if each.exact or each.node is not None or each.was not in alive]
+
+
+def _outages(incident: Incident, steps: Iterable[Step]) -> dict[str, Outage]:
+    found, unlogged = dict[str, Outage](), [] if incident.quorum_kept else incident.lost
+    for ms, row in steps:
+        code, fields, name = row["code"], row["fields"], row["fields"]["vm"]
+        outage, node = found.get(name), int(fields.get("node") or row["node"])
+        if outage is not None:
+            _advance(outage, ms, row, node)
+        elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
+            found[name] = Outage(name, node, max(0, ms), exact=code == "vm-suspended")
+        elif code in ("vm-placed", "vm-resumed") and (was := int(fields.get("was", node))) in unlogged and ms > 0:
+            found[name] = Outage(name, was, 0)  # the loss of the VM was not logged, because the cluster had no quorum
+            _advance(found[name], ms, row, node)
+    return found
+
+
+def unattended(steps: Sequence[Step]) -> set[int]:
+    """Return the nodes that have lost only their daemon: they are still in the ring, and their VMs may well run."""
+    found = set[int]()
+    for _, row in steps:
+        if row["code"] in ("absent", "vacated"):
+            found.add(int(row["fields"]["node"]))
+        elif row["code"] == "proven":
+            found.discard(int(row["fields"]["node"]))
+        elif row["code"] == "ring":
+            found &= set(map(int, row["fields"]["nodes"].split(",")))
+    return found
+
+
+def _never_stopped(steps: Sequence[Step]) -> set[str]:
+    """Return the VMs that were found as before when their node returned in the same boot, and that no node has touched."""
+    rows = [row for _, row in steps]
+    present = {str(row["node"]) for row in rows}
+    back = [row["fields"] for row in rows if row["code"] == INCIDENT_VM and row["fields"]["state"] in ("running", "suspended")]
+    same = {each["vm"] for each in back if each.get("same_boot") == "True" and each["node"] in present}
+    moved = {each["vm"] for each in back if each.get("same_boot") != "True"}
+    return same - moved - {row["fields"]["vm"] for row in rows if row["code"] in STOPPED}
+
+
+def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
+    code, state = row["code"], row["fields"].get("state", "")
+    if code == "vm-owed":
+        outage.why = row["fields"]["why"]
+    elif code == "vm-suspended" and outage.node is None and not outage.exact:
+        outage.down_ms, outage.exact = ms, True  # the node was isolated but alive, so the VM ran until this suspend
+    elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
+        if node == outage.node:
+            outage.up_ms, outage.state = None, "lost"
+    elif code in ("vm-resumed", INCIDENT_VM) and outage.up_ms is None:
+        outage.node, outage.up_ms, outage.state, outage.why = node, ms, state or "running", ""
+        outage.exact = outage.exact and code == "vm-resumed"
+
+
+def downtimes(incident: Incident, steps: Sequence[Step]) -> list[Downtime]:
+    """Return the periods in which the manager did not serve, oldest first."""
+    found = list[Downtime]()
+    for ms, node, serves, exact in sorted(_changes(incident, steps)) if not incident.of_links else ():
+        if found and found[-1].up_ms is None:
+            if serves:
+                found[-1].node, found[-1].up_ms = node, ms
+        elif not serves:
+            found.append(Downtime(node, max(0, ms), exact))
+    return found
+
+
+def _own_records(steps: Sequence[Step]) -> set[int]:
+    """Return the masters that have recorded the state of their own manager."""
+    return {row["node"] for _, row in steps if row["code"] == MANAGER and row["fields"]["node"] == str(row["node"])}
+
+
+def _changes(incident: Incident, steps: Sequence[Step]) -> Iterator[tuple[int, int, bool, bool]]:
+    """Yield (ms, node, serves, exact) for each change of the manager's state.
+
+    A master's own record is preferred, because the other nodes learn of a change with its next heartbeat. Releases without such
+    a record have only logged the start of the service.
+    """
+    exact = _own_records(steps)
+    recording = exact | {each.by for each in incident.marks if each.duties is not None}
+    marks = {key_of(each.row): each for each in incident.witnesses if each.duties != ()}
+    for ms, row in steps:
+        if row["code"] == MANAGER and ((node := int(row["fields"]["node"])) == row["node"] or node not in exact):
+            yield ms, node, row["fields"]["serves"] == "True", True
+        elif row["code"] == "service-started" and row["node"] not in recording:
+            yield ms, row["node"], True, True
+        elif (mark := marks.get(key_of(row))) is not None and mark.node is not None:
+            yield ms - mark.silent_ms, mark.node, False, not mark.nodes
+
+
+def transactions(incident: Incident, incidents: Sequence[Incident], rows: Iterable[Row]) -> Transactions:
+    """Return the transactions that were lost when the primary moved. `rows` has the events DISCARDED and FOLLOWS.
+
+    A server counts them when it first follows the new primary, which can be long after the incident. So the count belongs to
+    the last incident with a change of master that the server's node took part in.
+    """
+    counted, followed, unknown = 0, set[int](), set[int]()
+    for row in rows:
+        node = row["node"]
+        if not _follows(row, incident):
+            continue
+        followed.add(node)
+        if row["code"] == DISCARDED and [each for each in incidents if each.formers and _follows(row, each)][-1:] == [incident]:
+            if (count := row["fields"]["transactions"]).isdecimal():
+                counted += int(count)
+            else:
+                unknown.add(node)
+    return Transactions(counted, sorted(unknown | (incident.formers - followed - {incident.master})))
+
+
+def _follows(row: Row, incident: Incident) -> bool:
+    """Return whether the event's node took part in the incident, and wrote the event after the incident began."""
+    own = [each for each in incident.marks if each.by == row["node"]]
+    if not own and row["node"] not in incident.lost:
+        return False
+    ring, began = int(row["ring"].rpartition(".")[2]) if row["ring"] else None, epoch_of(incident.id)[0]
+    return ring > began if ring not in (None, began) else row["time"] >= (own or incident.marks)[0].began

@@ -1,0 +1,71 @@
+"""What the incident tracker leaves for the next daemon process: the open incidents, and this node's last primary view.
+
+A daemon that finds the memory of an earlier boot, and no note of a graceful leave, knows that its machine went down.
+"""
+
+import msgspec
+
+from corolistener.ids import NodeId
+
+
+class Open(msgspec.Struct):
+    """An incident that is not over.
+
+    - `first`, `last`: the ids of the first and the latest failure in the incident.
+    - `began`: the time of the first failure, in ms since boot.
+    - `vms`: the affected VMs that are not running again yet, each with its node and that node's boot id.
+    - `missed`: True if the cluster has continued without this node, so that it may have ended the incident.
+    """
+
+    first: str
+    last: str
+    began: int
+    vms: dict[str, tuple[NodeId, str]] = {}
+    missed: bool = False
+
+
+class Memory(msgspec.Struct):
+    """The tracker's state.
+
+    - `epoch`, `members`, `master`: this node's last primary view.
+    - `left`: True if the node has left the cluster gracefully.
+    - `outage`: the open incident that concerns the manager or VMs. `network`: the open incident of links.
+    - `down_at`: the last sign of life of the previous boot, in ms since this boot; None if the machine has not gone down.
+    """
+
+    epoch: tuple[int, int] = (0, 0)
+    members: tuple[NodeId, ...] = ()
+    master: NodeId | None = None
+    left: bool = False
+    outage: Open | None = None
+    network: Open | None = None
+    down_at: int | None = None
+
+
+class _Stored(msgspec.Struct):
+    boot: str
+    booted: float
+    memory: Memory
+
+
+def dumped(memory: Memory, boot: str, booted: float) -> dict[str, object]:
+    """Return the memory as JSON data. `booted` is the Unix time at which the boot with the id `boot` began."""
+    return dict(msgspec.to_builtins(_Stored(boot, booted, memory)))
+
+
+def recalled(data: object, alive: float, boot: str, booted: float, now: int) -> Memory:
+    """Return the memory in `data`, with its times on the clock of this boot. Invalid data gives an empty memory.
+
+    `alive` is the Unix time at which the daemon that wrote the data was last known to run. `now` is in ms since boot.
+    """
+    try:
+        stored = msgspec.convert(data, _Stored)
+    except msgspec.ValidationError:
+        return Memory()
+    memory = stored.memory
+    if stored.boot != boot:
+        down_at = min(now, round((alive - booted) * 1000))  # the wall clock may be wrong after the boot
+        for each in filter(None, (memory.outage, memory.network)):
+            each.began = down_at - max(0, round((alive - stored.booted) * 1000) - each.began)
+        memory.down_at = None if memory.left else down_at
+    return memory
