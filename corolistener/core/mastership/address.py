@@ -8,7 +8,7 @@ from corolistener.core.protocol.actions import AnnounceAddress, DropAddress, Unt
 from corolistener.core.protocol.events import AddressAppeared, AddressConflict, AddressGone, DeviceCame
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.reasons import Reason
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 REMEMBERED_MS = 24 * 3_600_000
 """How long the status shows that another program added the cloud IP (ms). The notice must still be visible the next day."""
@@ -39,6 +39,12 @@ def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last
+
+
+def cut_off(s: MastershipScope, node: NodeId) -> bool:
+    """Return whether a member has reported that its cloud IP reaches no client. The address then moves before the service."""
+    peer, cloud = s.group.peers.get(node), s.config.cloud
+    return peer is not None and cloud is not None and bool(peer.unable) and cloud.device in dict(peer.health.uplinks)
 
 
 def configured(s: MastershipScope, old: CloudAddress | None) -> None:

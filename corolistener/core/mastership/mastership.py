@@ -128,10 +128,11 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
 
 
 def here(s: MastershipScope) -> bool:
-    """Return whether another reachable node may be running the service.
+    """Return whether another reachable node may be serving clients.
 
     If two partitions can both have quorum, unreachable nodes count too."""
-    return any(s.group.includes(node) or not s.quorum.exclusive for node in s.holders.possible if node != s.me)
+    others = (node for node in s.holders.possible if node != s.me and not address.cut_off(s, node))
+    return any(s.group.includes(node) or not s.quorum.exclusive for node in others)
 
 
 def no_other_holder(s: MastershipScope, now: Instant) -> bool:
@@ -141,7 +142,7 @@ def no_other_holder(s: MastershipScope, now: Instant) -> bool:
 
 def may_act(s: MastershipScope, now: Instant) -> bool:
     """Return whether this node may act as master: it is elected, and has quorum, a lease and a keeper. Before the node starts
-    to act, the view must also be settled, and no other reachable node may still be running the service.
+    to act, the view must also be settled, and no other reachable node may still be serving clients.
     """
     return (
         s.mode in (Mode.ADOPTING, Mode.RUNNING)
@@ -207,6 +208,8 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     planned = _hands_over(s, now)
     service_limits.bound(s, planned, now)
     wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
+    if not s.role.acting and address.cut_off(s, s.me):
+        wanted[DutyName.ADDRESS] = False
     delegation.order_locks(s, wanted, now)
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
@@ -251,7 +254,7 @@ def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
 def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
     reason = Reason.RETRIED if duty.failures and duty.toward == wanted else s.why_not
     ticket = s.out.ticket(Owner.DUTIES)
-    address = s.config.cloud or NO_ADDRESS
+    cloud = s.config.cloud or NO_ADDRESS
     if wanted:
         assert s.lease.ends is not None
         if reason is not Reason.RETRIED:
@@ -261,12 +264,12 @@ def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None
         former = s.holders.former if s.holders.former != s.me else None
         ports, replicas = s.local_file.cluster.ports, standby.replicas(s)
         known = database.succession(s, now) if duty is s.duties.database else ""
-        action = duty_actions.taking(duty, ticket, until, reason, address, ports, former, replicas, standby.stale(s), known)
+        action = duty_actions.taking(duty, ticket, until, reason, cloud, ports, former, replicas, standby.stale(s), known)
     elif duty is s.duties.service and service_limits.overdue(s, now):
         action = KillService(ticket, reason)
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)
     else:
-        action = duty_actions.letting_go(duty.name, ticket, reason, address)
+        action = duty_actions.letting_go(duty.name, ticket, reason, cloud)
     duty.begin(ticket, wanted, isinstance(action, KillService))
     s.out.do(action)
 
