@@ -305,7 +305,9 @@ def test_the_store_of_a_release_shows_its_incident(typed: Type, store: Path) -> 
 
 
 def test_lost_transactions_are_counted_when_the_former_primary_is_back(typed: Type, store: Path) -> None:
-    cluster = Chronicled(store, "nodes 3 database postgresql commits=0", "vms watchdog=off agents boots=never", "boot", "advance 8s")
+    cluster = Chronicled(
+        store, "nodes 3 database postgresql commits=0", "vms watchdog=off agents boots=never", "boot", "advance 8s"
+    )
     cluster.play("fault server-cut n1", "advance 2s", "kill n1", "advance 20s")
     report = only(typed)
     assert (managers(report), report["lost_transactions"]) == ([(1, 2)], None)
