@@ -67,9 +67,7 @@ def poweroff(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
             test_systemd.successor([host for host in hosts if host is not master])
             found.append(time.monotonic() - begin)
             progress(f"poweroff {number}/{rounds}: writable after {found[-1]:.1f} s")
-            wait_for(lambda master=master: not master.on, "the host is off", LIMIT_S)
-            master.power_down()
-            master.power_on()
+            test_systemd.boot(master)
     return [Figure("poweroff of the master → a commit on another node", "s", tuple(found), note=POWEROFF_NOTE, median=5)]
 
 

@@ -69,7 +69,7 @@ def _primary(data: Directory, address: str) -> Server:
         with Link.remote(data, address) as link:
             found = survey.ask(link, Server(address=address)).server
     except NoAnswer as error:
-        refused = "FATAL" in str(error) or "password" in str(error)
+        refused = any(words in str(error) for words in ("FATAL", "password", "Network is unreachable"))
         raise Failure(f"the server at {address} does not answer" + f": {error}" * refused, LATER) from None
     if found.state != databases.PRIMARY:
         raise Failure(f"the server at {address} is not a primary yet", LATER)

@@ -21,6 +21,7 @@ def replicated(rack: Cluster, package: Path) -> list[Host]:
         host.run(["pg_dropcluster", "--stop", debian.VERSION, "main"])  # each real installation has its own identifier
         host.run(["pg_createcluster", "--start", debian.VERSION, "main", "--", "--no-sync"])
         install(host, package)
+        _route(host)
     words, token = invitation(hosts[0].run(next(each for each in commands() if "init --yes" in each).split()).stdout)
     for host in hosts[1:]:
         host.run(words, input=token)
@@ -29,6 +30,19 @@ def replicated(rack: Cluster, package: Path) -> list[Host]:
     for host in hosts:
         host.run(["corolistener", "database", "setup", "--synchronous"], timeout=LIMIT_S)
     return hosts
+
+
+def _route(host: Host) -> None:
+    """The manual's cloud IP is outside the lab's network, but the standbys must reach it."""
+    host.run(["ip", "route", "replace", CLOUD_IP, "dev", "vmbr0"])
+
+
+def boot(host: Host) -> None:
+    """Wait for the end of a poweroff, and switch the host on again."""
+    wait_for(lambda: not host.on, "the host is off", LIMIT_S)
+    host.power_down()
+    host.power_on()
+    _route(host)
 
 
 def successor(hosts: list[Host]) -> Host:
@@ -51,9 +65,7 @@ def test_a_package_update_and_a_poweroff_of_the_master(rack: Cluster, package: P
 
     first.run(["systemctl", "poweroff"], check=False)
     assert count(successor(others)) == "3"
-    wait_for(lambda: not first.on, "the host is off", LIMIT_S)
-    first.power_down()
-    first.power_on()
+    boot(first)
     wait_for(lambda: count(first) == "3", "the former master follows", LIMIT_S)
     said = first.run(["sh", "-c", "cat /var/log/corolistener.log; journalctl -u corolistener"], check=False).stdout
     assert "the machine is shutting down" in said, "the hook has not waited for a start that systemd refuses"
