@@ -61,7 +61,7 @@ def test_a_package_update_and_a_poweroff_of_the_master(rack: Cluster, package: P
         host.run(["systemctl", "stop", UNIT])
     assert successor(hosts) is first
     wait_for(lambda: all(count(host) == "2" for host in hosts), "all servers run again", LIMIT_S)
-    assert {host.show(UNIT, "ActiveState")["ActiveState"] for host in hosts} == {"active"}
+    wait_for(lambda: all(host.show(UNIT, "ActiveState")["ActiveState"] == "active" for host in hosts), "units run", LIMIT_S)
 
     first.run(["systemctl", "poweroff"], check=False)
     assert count(successor(others)) == "3"
