@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import os
 import signal
 import socket
@@ -18,7 +19,7 @@ from corolistener.effects.keeper import files, link, process
 from corolistener.effects.service import processes
 from corolistener.effects.service.held import NAME, Call, Claim
 from corolistener.ids import Instant
-from daemon.test_let_go import held, lock, started
+from daemon.test_let_go import claimed, held, lock, started
 
 HOUR_MS = 3_600_000
 PROGRAM = str(Path(sys.executable).with_name("corolistener"))
@@ -108,6 +109,24 @@ def test_the_deadline_holds_after_the_run_directory_is_gone(here, keeper) -> Non
         (here / name).unlink()
     watching.look()
     assert (watching.deadline, b'"kills"' in watching.held) == (deadline, True)
+
+
+def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, events) -> None:
+    started(here)
+    earlier = json.loads((here / NAME).read_bytes())
+    del earlier["kills"]
+    (here / NAME).write_text(json.dumps(earlier))
+    keeper.set(deadline := Instant(files.now()))
+    until(lambda: files.read(str(here), files.REPORT) == deadline)
+    assert processes.belonging(str(here))
+
+
+def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> None:
+    (here / NAME).unlink()
+    claimed(here, held(here, stop=f"touch {here}/../stopped", orderly_ms=120_000))
+    keeper.set(Instant(files.now()))
+    watch(keeper, lambda: KeeperActed() in events)
+    assert here.with_name("stopped").exists()
 
 
 def test_a_keeper_that_dies_is_replaced_and_one_that_hangs_is_reported(here, keeper, events) -> None:

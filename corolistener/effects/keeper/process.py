@@ -57,6 +57,11 @@ class Watch:
         if not self.armed or self.child:
             return LOOK_MS
         self.held = files.content(self.run, HELD) or self.held
+        if self.held.endswith(b"}") and b'"kills"' not in self.held:
+            say("a daemon of an earlier release has taken over, and will not renew the deadline")
+            self.met = self.deadline
+            self._report(self.met)
+            return LOOK_MS
         if (left_ms := max(self.deadline, self.retry_at) - now) > 0:
             return min(left_ms, LOOK_MS)
         say(f"the daemon's deadline passed {now - self.deadline} ms ago: ending the service")
@@ -74,8 +79,11 @@ class Watch:
             self.met = self.attempted
         elif self.attempted == self.deadline:
             self.retry_at, self.pause_ms = files.now() + self.pause_ms, min(2 * self.pause_ms, RETRY_MOST_MS)
+        self._report(-files.now() if status else self.attempted)
+
+    def _report(self, number: int) -> None:
         try:
-            files.write(self.run, files.REPORT, -files.now() if status else self.attempted)
+            files.write(self.run, files.REPORT, number)
         except OSError as error:
             say(f"cannot write {files.REPORT}: {error.strerror}")
 

@@ -184,29 +184,24 @@ def test_kill_9_of_the_masters_daemon(make_cluster: MakeCluster) -> None:
 
 
 def test_the_masters_daemon_dies_for_good(make_cluster: MakeCluster) -> None:
-    """After restart_ms its node counts as lost. It still holds everything, and no process there ends the service. So the others
-    wait for a proof before they start it. Here the proof comes from `let-go`, which systemd would have run."""
+    """After restart_ms its node counts as lost. Its keeper releases everything, and tells the others."""
     cluster = up(make_cluster, daemons=True, **SEED)
     n2, n4, n8 = cluster.nodes
     settled(cluster, n4)
     n4.kill_daemon()
     wait_for(lambda: noted(n2, "absent", node=4), "n4 is declared absent after restart_ms")
     wait_for(lambda: n2.holds("172.31.223.100"), "n2 takes the address at once")
-    wait_for(lambda: noted(n2, "service-waits-for-proof", former=4), "and says what it waits for")
-    stays(lambda: n4.service_running() and not n2.lock_files(), "time proves nothing about n4", 8)
-    said = n4.cli("let-go").stderr
-    assert "service: let go" in said, said
-    assert nothing(n4)
+    wait_for(lambda: nothing(n4), "the keeper has released everything")
     settled(cluster, n2, [n2, n8])
-    assert noted(n8, "vacated", node=4)
-    assert service_changes(cluster) == [("start", 4), ("stop", 4), ("start", 2)]
+    wait_for(lambda: noted(n8, "vacated", node=4), "the others are told")
+    assert [change for change in service_changes(cluster) if change[0] == "start"] == [("start", 4), ("start", 2)]
     n4.start_daemon()
     settled(cluster, n2)
 
 
 def test_the_masters_daemon_is_stopped_and_continued(make_cluster: MakeCluster) -> None:
-    """After SIGSTOP for longer than restart_ms the node counts as absent, and another is master. After SIGCONT it first
-    releases everything and reports this. Until then the service does not start elsewhere."""
+    """After SIGSTOP for longer than restart_ms the node counts as absent, and another is master. The keeper ends the service.
+    After SIGCONT the daemon first releases everything."""
     cluster = up(make_cluster, **SEED)
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes)
@@ -214,10 +209,8 @@ def test_the_masters_daemon_is_stopped_and_continued(make_cluster: MakeCluster) 
     settled(cluster, n4)
     n4.pause_daemon()
     wait_for(lambda: noted(n2, "absent", node=4), "the silent daemon is declared absent")
-    wait_for(lambda: noted(n2, "service-waits-for-proof", former=4), "the next master waits")
-    stays(lambda: not n2.lock_files(), "time proves nothing about n4", 6)
+    wait_for(lambda: nothing(n4), "the keeper has released everything")
     n4.resume_daemon()
-    wait_for(lambda: nothing(n4), "the continued daemon holds nothing")
     settled(cluster, n2)
     lease_expired, dropped = noted(n4, "lease-ended")[-1], noted(n4, "address-dropped")[-1]
     assert lease_expired.split()[0] <= dropped.split()[0]
