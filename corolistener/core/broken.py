@@ -94,6 +94,8 @@ class Broken:
     """The time since which the other daemons in the group have continuously formed a quorum."""
     serving: bool = False
     """True while the service may run here."""
+    stopping_until: Instant = Instant(0)
+    """The end of the time in which the keeper stops a service that cannot be killed. A reset would interrupt that stop."""
     dropping: DropAddress | None = None
     """The action that removes the cloud IP; None if no cloud IP is configured."""
     releasing: dict[Ticket, Release] = field(default_factory=dict)
@@ -131,11 +133,7 @@ class Broken:
     def proceed(self, now: Instant) -> list[Action]:
         """Return the next actions: suspend instances, destroy outdated ones, feed the watchdog."""
         if self.again and now >= self.again_at:
-            for action in self.again:
-                anew = replace(action, ticket=self.out.ticket())
-                self.releasing[anew.ticket] = anew
-                self.out.do(anew)
-            self.again = []
+            self._release_again(now)
         worthless = self._worthless(now)
         for name, each in sorted(self.held.items()):
             if each.ticket is not None or now < each.retry_at:
@@ -146,11 +144,21 @@ class Broken:
             elif worthless and name in self.placed:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self.quiet and not self.serving:
+        overruns = self.serving and now >= self.stopping_until
+        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self.quiet and not overruns:
             self.feeding, self.feed_at = self.out.ticket(), Instant(now + self.heartbeat_ms)
             self.out.do(FeedWatchdog(self.feeding, None))
         self.deadline = self._deadline(now)
         return self.out.take()
+
+    def _release_again(self, now: Instant) -> None:
+        """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""
+        later = [each for each in self.again if isinstance(each, KillService) and now < self.stopping_until]
+        for action in (each for each in self.again if each not in later):
+            anew = replace(action, ticket=self.out.ticket())
+            self.releasing[anew.ticket] = anew
+            self.out.do(anew)
+        self.again, self.again_at = [*later], Instant(now + RELEASE_AGAIN_MS)
 
     @property
     def quiet(self) -> bool:

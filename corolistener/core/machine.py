@@ -274,6 +274,7 @@ class Core(Questions):
         """
         s = self.state
         least, disarmed = abandonment.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming
+        stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.surrender()
         s.lease.surrender()
@@ -303,6 +304,7 @@ class Core(Questions):
             held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
             feeding=s.watchdog.feeding,
             serving=not s.duties.service_stopped,
+            stopping_until=stopping_until,
             dropping=drop,
             releasing={each.ticket: each for each in releases},
         )

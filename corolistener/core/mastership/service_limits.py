@@ -66,6 +66,13 @@ def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
         s.role.kill_at = at
 
 
+def stopping_until(s: MastershipScope) -> Instant:
+    """Return until when a service that cannot be killed may be stopping if the lease is not renewed; 0 for other services."""
+    if s.config.serving.killable:
+        return Instant(0)
+    return s.role.kill_at or Instant((s.lease.ends or 0) + orderly_ms(s.role.serves_ms, s.config.timing))
+
+
 def overdue(s: MastershipScope, now: Instant) -> bool:
     """Return whether the deadline for a clean stop of the service has passed."""
     return s.role.kill_at is not None and now >= s.role.kill_at and s.mode is not Mode.ADOPTING

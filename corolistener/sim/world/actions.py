@@ -92,6 +92,7 @@ def _survives(daemon: Daemon, action: TicketedAction) -> bool:
 
 def _failure(daemon: Daemon, action: TicketedAction, refused: bool) -> Outcome | None:
     """Return the outcome of a kill that fails, or None. An unkillable service survives if the other nodes wait for it."""
-    if isinstance(action, KillService) and 0 < daemon.machine.unkillable_ms < daemon.pump.core.state.role.serves_ms:
+    kills = isinstance(action, KillService) and daemon.machine.service
+    if kills and 0 < daemon.machine.unkillable_ms < daemon.pump.core.state.role.serves_ms:
         return Outcome(Result.FAILED, "it runs elsewhere")
     return Outcome(Result.FAILED, "operation not permitted") if refused else None

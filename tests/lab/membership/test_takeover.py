@@ -17,7 +17,6 @@ from lab.stories import (
     masters_in_log,
     noted,
     nothing,
-    service_changes,
     settled,
     status,
 )
@@ -185,8 +184,10 @@ def test_kill_9_of_the_masters_daemon(make_cluster: MakeCluster) -> None:
 
 def test_the_masters_daemon_dies_for_good(make_cluster: MakeCluster) -> None:
     """After restart_ms its node counts as lost. Its keeper releases everything, and tells the others."""
-    cluster = up(make_cluster, daemons=True, **SEED)
+    cluster = up(make_cluster, **SEED)
     n2, n4, n8 = cluster.nodes
+    beats.install(cluster.nodes)
+    cluster.start_daemons()
     settled(cluster, n4)
     n4.kill_daemon()
     wait_for(lambda: noted(n2, "absent", node=4), "n4 is declared absent after restart_ms")
@@ -194,7 +195,7 @@ def test_the_masters_daemon_dies_for_good(make_cluster: MakeCluster) -> None:
     wait_for(lambda: nothing(n4), "the keeper has released everything")
     settled(cluster, n2, [n2, n8])
     wait_for(lambda: noted(n8, "vacated", node=4), "the others are told")
-    assert [change for change in service_changes(cluster) if change[0] == "start"] == [("start", 4), ("start", 2)]
+    assert beats.one_after_the_other(cluster.nodes) == [4, 2]
     n4.start_daemon()
     settled(cluster, n2)
 
