@@ -92,9 +92,13 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
     """Start the timeouts of the lost nodes. When its timeout expires, a node is assumed to run nothing.
 
     If a node's daemon left before the node was lost, the node may only be restarting corosync, so fencing is delayed.
+    Without a lease here, the lost nodes may still have the quorum. Then `count_absence` starts the timeouts later.
     """
     for node in fact.nodes:
-        s.fencing.gone[node] = now
+        if s.lease.valid(now):
+            s.fencing.gone[node] = now
+        else:
+            s.fencing.gone.pop(node, None)
         if node in fact.alive:
             s.fencing.alive.add(node)
         if node in fact.pending:
