@@ -9,17 +9,19 @@ from corolistener.effects.keys import keys
 from corolistener.errors import ConfigError, MissingError
 from corolistener.host.corosync_conf import Versions
 from corolistener.settings import schema
+from corolistener.wire.control.frames import CLIENT
 
 INIT = "this machine is in no cluster yet: `corolistener init` makes one, `corolistener join ADDRESS` joins one"
 
 
 def is_due(config: str | None) -> bool:
-    """Return whether this machine has no shared key, and no corosync.conf other than the distribution's. Blocks."""
+    """Return whether this machine has no daemon, no shared key, and no corosync.conf other than the distribution's. Blocks."""
     try:
-        cluster = schema.load(config).cluster
+        settings = schema.load(config)
     except ConfigError:
         return False
-    if os.path.exists(cluster.key_file) or os.path.exists(keys.AUTHKEY):
+    cluster = settings.cluster
+    if any(map(os.path.exists, (cluster.key_file, keys.AUTHKEY, os.path.join(settings.paths.run, CLIENT)))):
         return False
     try:
         facts = read_facts(parse(Versions(cluster.corosync_conf).read()))
