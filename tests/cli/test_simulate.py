@@ -28,7 +28,7 @@ def test_a_story_that_goes_otherwise(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert main(["simulate", str(path)]) == 1
     out = capsys.readouterr().out
     assert f"DOES NOT HOLD: {path}:18: the output differs from the scenario\n" in out
-    assert "  - n3 service-waits former=2 ms=7130\n  + n3 service-waits former=1 ms=7130\n" in out
+    assert "  - n3 service-waits former=2,2 ms=7130\n  + n3 service-waits former=1,2 ms=7130\n" in out
     assert out.endswith("DOES NOT HOLD: 1 of 3 blocks\n")
 
 

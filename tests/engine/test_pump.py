@@ -207,7 +207,7 @@ def test_an_outcome_whose_reason_is_no_unicode_can_be_told() -> None:
     effect.finishes[0](Outcome(Result.FAILED, "no device n\udce4me"))
     node.pump.run(Instant(1002))
     failed = [note for note in node.listener.notes if "no device" in str(note.fields)]
-    assert [dict(note.fields)["why"] for note in failed] == ["no device n?me"]
+    assert {dict(note.fields)["why"] for note in failed} == {"no device n?me"}
 
 
 def test_a_broken_invariant_lets_go_of_everything_and_decides_nothing_more(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,7 @@ from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId, Ticket
 from corolistener.sim.runs.cluster import world
+from corolistener.sim.world import actions
 
 LATE = Record(Ticket(10**6), Version(10**6, 0, 0, "run-1"), EMPTY, whole=False)
 ONE, SEEDS = NodeId(1), range(20)
@@ -18,7 +19,7 @@ def written(seed: int, again: bool) -> bool:
     for node in w.machines:
         w.power_on(node)
     w.pass_time(3000)
-    w.daemons[ONE]._begin(LATE, lambda outcome: None)
+    actions.begin(w.daemons[ONE], lambda machine, action: None, LATE, lambda outcome: None)
     w.daemon_ends(ONE, Departure.PROCDOWN)
     if again:
         w.start_daemon(ONE)

@@ -4,9 +4,8 @@ import pytest
 
 from corolistener.ids import NodeId
 from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
-from corolistener.sim.faults.service import KEEPER_FAULTS
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
-from corolistener.sim.runs import script
+from corolistener.sim.runs import aimed, script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw, play
 
 SEEDS = range(4)
@@ -40,7 +39,8 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
 
 def test_all_faults_and_conditions_are_drawn() -> None:
     drawn = [each for seed in range(80) for each in _drawn(seed).entries]
-    assert {each.fault for each in drawn} == ALL_FAULTS.keys() - KEEPER_FAULTS.keys()
+    drawn += [each for name in aimed.AIMS for seed in range(400) for each in aimed.draw(name, seed).entries]
+    assert {each.fault for each in drawn} == ALL_FAULTS.keys()
     assert {each.when for each in drawn} == {None, *ALL_CONDITIONS}
     assert all(entry(str(each)) == each for each in drawn)
     assert {bool(_drawn(seed).absent) for seed in range(80)} == {True, False}
