@@ -126,9 +126,12 @@ class RestartChecker(Rule):
         whole = group.ring == ring.id and group.settled and group.present == ring.nodes and not group.pending
         master = s.elected.master
         clear = s.quorate and s.mode is Mode.RUNNING and not s.out.hello and master is not None and s.lease.ends is not None
-        calm = s.role.phase is Phase.IDLE if master != s.me else s.role.phase is Phase.SETTLED
-        calm = calm and not (s.role.acting and s.databases.wanted_since is not None)  # no service runs before the promotion
-        return whole and clear and calm and not any(peer.disallowed or peer.unable for peer in group.peers.values())
+        return whole and clear and self._calm(s) and not any(peer.disallowed or peer.unable for peer in group.peers.values())
+
+    def _calm(self, s: State) -> bool:
+        if s.role.acting and s.databases.wanted_since is not None:
+            return False  # no service runs before the promotion
+        return s.role.phase is (Phase.SETTLED if s.elected.master == s.me else Phase.IDLE)
 
     def _acted(self) -> str | None:
         """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
