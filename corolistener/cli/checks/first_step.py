@@ -21,7 +21,7 @@ def is_due(config: str | None) -> bool:
     except ConfigError:
         return False
     cluster = settings.cluster
-    if any(map(os.path.exists, (cluster.key_file, keys.AUTHKEY, os.path.join(settings.paths.run, CLIENT)))):
+    if os.path.exists(cluster.key_file) or os.path.exists(keys.AUTHKEY) or os.path.exists(f"{settings.paths.run}/{CLIENT}"):
         return False
     try:
         facts = read_facts(parse(Versions(cluster.corosync_conf).read()))
