@@ -129,9 +129,10 @@ class RestartChecker(Rule):
         return whole and clear and self._calm(s) and not any(peer.disallowed or peer.unable for peer in group.peers.values())
 
     def _calm(self, s: State) -> bool:
-        if s.role.acting and s.databases.wanted_since is not None:
-            return False  # no service runs before the promotion
-        return s.role.phase is (Phase.SETTLED if s.elected.master == s.me else Phase.IDLE)
+        """Return whether a node has its role. A master that retries a duty is settled too, but its service may not run yet."""
+        if s.elected.master != s.me:
+            return s.role.phase is Phase.IDLE
+        return s.role.phase is Phase.SETTLED and self.world.machines[s.me].service
 
     def _acted(self) -> str | None:
         """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
