@@ -201,10 +201,10 @@ def _half_resumed(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 _left, _configured = migration._left, Core._configured
 
 
-def _unsaid(core: Core, config: Config) -> None:
+def _unsaid(core: Core, config: Config, reloaded: bool) -> None:
     """Do not announce changed settings to the other nodes."""
     restate = core.state.out.hello
-    _configured(core, config)
+    _configured(core, config, reloaded)
     core.state.out.hello = restate
 
 

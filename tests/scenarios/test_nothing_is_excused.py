@@ -48,7 +48,7 @@ def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: 
         Duty, "due", lambda self, wanted, now: (wanted or self.name.value != "address") and due(self, wanted, now)
     )
     with pytest.raises(Violated, match="node 1 keeps the cloud IP"):
-        tell("cut n1; advance 25s")
+        tell("fault keeper-missing n1; cut n1; advance 25s")
 
 
 def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -116,6 +116,7 @@ def test_check_finds_a_database_that_debian_starts_at_boot(installed: Host) -> N
     installed.run(["install", "-D", "/bin/true", server])
     installed.run(["install", "-D", "/dev/null", start])
     installed.run(["install", "/dev/null", "/etc/postgresql/15/main/postgresql.conf"])
+    installed.run(["corosync-keygen"])  # without a key, `check` only names `init`
     settings = '[database]\ndirectory = "/var/lib/postgresql/15/main"\n'
     installed.path("/etc/corolistener/corolistener.toml").write_text(settings)
     wrong = f"postgresql@15-main starts with the machine: write `manual` into {start}, then `systemctl daemon-reload`"
