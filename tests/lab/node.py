@@ -5,7 +5,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -55,6 +55,8 @@ class Node(Machine):
         """Its watchdog. Set it before the node is started. It takes the node's power away if it is starved."""
         self.release: Path | None = None
         """Where another version of corolistener is installed. The next daemon is started from there."""
+        self.at_boot: list[Callable[[Node], None]] = []
+        """Further units that `start_all` starts after corosync."""
         self.harmed = False
         """The test took its corosync, link or power away, so `Cluster.unrest` ignores how the ring reacts to that."""
 
@@ -100,6 +102,8 @@ class Node(Machine):
         if self.dog is not None:
             self.dog.start()
         self.start_corosync(restart="always", pull=pull)
+        for start in self.at_boot:
+            start(self)
         self.start_daemon(supervised=True)
 
     def cut(self, carrier: bool = False) -> None:

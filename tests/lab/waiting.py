@@ -43,7 +43,7 @@ def tails(lines: int = 40) -> str:
     nodes = [node for cluster in live for node in cluster.nodes]
     parts = [", ".join(_became(node) for node in nodes)]
     for node in nodes:
-        for unit in ("corosync", "daemon", "libvirtd"):
+        for unit in ("corosync", "qdevice", "daemon", "libvirtd"):
             if text := node.output(unit):
                 exits = f", exits {node.exits(unit)}" if node.exits(unit) else ""
                 parts += [f"--- {node.name} {unit}{exits}", *text.splitlines()[-lines:]]
