@@ -1,0 +1,166 @@
+"""Reads and writes a shared block device in cells of 4096 bytes, past the page cache, without ever waiting in this process.
+
+A call to a device whose paths are dead can hang for hours, and SIGKILL does not end it. A thread in such a call would keep its
+whole process from exiting, with the lock of the state directory, the sockets and the membership in corosync's group. So a
+worker process (rawworker.py) makes every call, including open and close, and holds nothing else. A worker that does not answer
+in time is killed and left behind.
+
+A write that has failed or timed out may still land, at any later time. Callers must be safe against that.
+"""
+
+import asyncio
+import contextlib
+import fcntl
+import mmap
+import os
+import socket
+import subprocess
+import sys
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import Literal
+
+from corolistener.errors import EffectError
+from corolistener.host import rawworker, realtime
+from corolistener.host.rawworker import CELL
+
+EMPTY = bytes(CELL)
+CELLS_MOST = 2048
+"""Only the first 8 MiB of a device can be reached."""
+WORKERS_MOST = 4
+"""The number of workers with the same `lock` that may exist on a machine, including those of earlier processes."""
+CHECKSUM = b"\0crc32="
+
+Access = Literal["read", "write", "exclusive"]
+"""`exclusive` is `write`, but fails if the kernel has given the device or one of its partitions to another user."""
+
+
+def padded(text: bytes) -> bytes:
+    """Return a cell with this text. Raises ValueError if it does not fit."""
+    if len(text) > CELL:
+        raise ValueError(f"{len(text)} bytes do not fit into a cell")
+    return text.ljust(CELL, b"\0")
+
+
+def seal(payload: bytes) -> bytes:
+    """Return a cell with this payload and its checksum, which `strings` shows too. Raises ValueError if it does not fit."""
+    return padded(b"%s%s%08x" % (payload, CHECKSUM, zlib.crc32(payload)))
+
+
+def unseal(cell: bytes) -> bytes | None:
+    """Return the payload of a cell; None unless every byte of the cell is as `seal` made it."""
+    end = cell.find(CHECKSUM, 0, CELL - 8)
+    return cell[:end] if end >= 0 and seal(cell[:end]) == cell else None
+
+
+class Image:
+    """The cells that the last call of `RawDevice.exchange` has read. The next call overwrites them.
+
+    `size` is the number of cells of the device.
+    """
+
+    def __init__(self, memory: mmap.mmap, size: int) -> None:
+        self._memory, self.size = memory, size
+
+    def __getitem__(self, index: int) -> bytes:
+        return self._memory[index * CELL : (index + 1) * CELL]
+
+
+class RawDevice:
+    """A block device, for one caller at a time. It is opened when it is used, and again after an error.
+
+    - `limit_s`: how long one `exchange` may take.
+    - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound.
+    """
+
+    def __init__(self, path: str, access: Access, limit_s: float, lock: str = "") -> None:
+        self.path, self.access, self.limit_s, self._lock = path, access, limit_s, lock
+        self._worker: _Worker | None = None
+        self._left: list[subprocess.Popen[bytes]] = []
+
+    async def exchange(self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = ()) -> Image:
+        """Write cells, given as (index, content), and then read ranges of cells. Raises EffectError.
+
+        Each write is on stable storage and was read back before the next one begins. Nothing follows a failed write.
+        """
+        try:
+            worker = self._worker = self._worker or self._start()
+            async with asyncio.timeout(self.limit_s):
+                answer = await worker.ask(writes, reads)
+        except TimeoutError:
+            self.close()
+            raise EffectError(self.path, f"no answer within {self.limit_s:g} s") from None
+        except OSError as error:
+            self.close()
+            raise EffectError(self.path, f"the worker process failed: {error.strerror or error}") from None
+        except asyncio.CancelledError:
+            self.close()
+            raise
+        if not answer.isdigit():
+            raise EffectError(self.path, answer.decode(errors="replace"))
+        return Image(worker.memory, int(answer))
+
+    def close(self) -> None:
+        """Kill the worker, and do not wait for it. The device can be used again."""
+        if self._worker is not None:
+            self._worker.process.kill()
+            self._worker.socket.close()
+            self._left.append(self._worker.process)
+            self._worker = None
+
+    def _start(self) -> "_Worker":
+        self._left = [each for each in self._left if each.poll() is None]
+        with self._locked() as lock:
+            return _Worker(self.path, self.access, lock)
+
+    @contextlib.contextmanager
+    def _locked(self) -> Iterator[tuple[int, ...]]:
+        """Provide the descriptor of a free lock file. The worker inherits the lock, and so holds it until it is really gone."""
+        if not self._lock:
+            yield ()
+            return
+        for number in range(WORKERS_MOST):
+            with open(os.open(f"{self._lock}.{number}", os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "rb") as file:
+                try:
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    continue
+                yield (file.fileno(),)
+                return
+        raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
+
+
+class _Worker:
+    """A worker process, and the memory that it shares with us. A worker that was left behind keeps its memory to itself."""
+
+    def __init__(self, path: str, access: Access, lock: tuple[int, ...]) -> None:
+        with contextlib.ExitStack() as stack:
+            shared = stack.enter_context(open(os.memfd_create("cells"), "rb")).fileno()
+            os.ftruncate(shared, CELLS_MOST * CELL)
+            self.memory = mmap.mmap(shared, 0)
+            self.socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+            self.process = subprocess.Popen(
+                [sys.executable, "-I", "-S", rawworker.__file__, path, access, str(shared)],
+                stdin=stack.enter_context(theirs).fileno(),
+                stdout=subprocess.DEVNULL,  # a reader of our output must not wait for a worker that hangs
+                stderr=subprocess.DEVNULL,
+                pass_fds=(shared, *lock),
+                cwd="/",
+                env={},
+                start_new_session=True,
+            )
+        self.socket.setblocking(False)
+        with contextlib.suppress(OSError):  # a heartbeat must be on time while VMs keep every processor busy
+            os.sched_setscheduler(self.process.pid, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
+
+    async def ask(self, writes: Iterable[tuple[int, bytes]], reads: Iterable[range]) -> bytes:
+        """Return the worker's answer: the size of the device, or an error text. Raises OSError."""
+        steps = []
+        for index, content in writes:
+            self.memory[index * CELL : (index + 1) * CELL] = content
+            steps.append(b"w %d 1" % index)
+        steps += [b"r %d %d" % (each.start, len(each)) for each in reads if each]
+        self.socket.send(b",".join(steps) or b"r 0 0")
+        if answer := await asyncio.get_running_loop().sock_recv(self.socket, CELL):
+            return answer
+        raise OSError("it has ended")
