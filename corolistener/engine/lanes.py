@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
     BackgroundAction,
+    BeatDisk,
     CancelFence,
     DisarmWatchdog,
     DropAddress,
@@ -43,6 +44,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "fence": 120_000,
     "watchdog": 5_000,
     "corosync": 5_000,
+    "disk": 9_000,
 }
 MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
@@ -156,6 +158,8 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
+        if isinstance(action, BeatDisk):
+            return action.within_ms
         return MIGRATION_MS if isinstance(action, MigrateVm) else self.deadline_ms
 
     def expire(self, now: Instant) -> None:

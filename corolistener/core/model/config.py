@@ -222,6 +222,14 @@ class VmConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskConfig:
+    """The timing of the heartbeat disk: a node writes every `beat_ms`, and a cell that stands still for `stale_ms` is stale."""
+
+    beat_ms: int = 1000
+    stale_ms: int = 9000
+
+
+@dataclass(frozen=True, slots=True)
 class Config:
     """The configuration that a Core is given before the first event.
 
@@ -247,3 +255,5 @@ class Config:
     """The id of this process; 0 if unknown. The Hello contains this id, so that a replay by another process is detected."""
     protocol: int = PROTOCOL
     """The highest protocol level that this version supports. Only simulated nodes have a different value."""
+    disk: DiskConfig | None = None
+    """None if this node has no heartbeat disk."""

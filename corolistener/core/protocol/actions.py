@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.config import CloudAddress, ConfigId, NodeEntry
+from corolistener.core.model.disk import Cell, Mail
 from corolistener.core.model.edits import Change
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
@@ -453,6 +454,20 @@ class SwitchWatchdog:
     on: bool
 
 
+@dataclass(frozen=True, slots=True)
+class BeatDisk:
+    """Write `cell` and `mail` to the heartbeat disk, read `cell` back, and then read all slots (`Outcome.disk`). Lane `disk`.
+
+    Without a `cell`, only read: a new process must learn what its former lives wrote. The action times out after `within_ms`.
+    A write that has failed or timed out may still land, at any time, but never over a newer cell of this node.
+    """
+
+    ticket: Ticket
+    cell: Cell | None
+    within_ms: int
+    mail: tuple[Mail, ...] = ()
+
+
 TicketedAction = (
     HoldAddress
     | AnnounceAddress
@@ -490,5 +505,6 @@ TicketedAction = (
     | FeedWatchdog
     | DisarmWatchdog
     | SwitchWatchdog
+    | BeatDisk
 )
 Action = TicketedAction | SetDeadline | Multicast | Answer | Leave | Note

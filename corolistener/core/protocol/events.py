@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.config import Cluster, Config
+from corolistener.core.model.disk import Reading
 from corolistener.core.model.edits import Change
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
@@ -130,6 +131,7 @@ class Outcome:
     facts: tuple[tuple[str, str], ...] = ()
     cluster: Cluster | None = None
     text: bytes = b""
+    disk: Reading | None = None
 
 
 @dataclass(frozen=True, slots=True)

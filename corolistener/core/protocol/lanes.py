@@ -4,6 +4,7 @@ from typing import Literal, assert_never
 
 from corolistener.core.protocol.actions import (
     AnnounceAddress,
+    BeatDisk,
     CancelFence,
     DisarmWatchdog,
     DropAddress,
@@ -44,7 +45,7 @@ from corolistener.core.protocol.actions import (
     WithdrawConfig,
 )
 
-LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync"]
+LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync", "disk"]
 """Kinds of lanes. One effect carries out all actions of a kind."""
 
 
@@ -71,6 +72,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "watchdog"
         case KillNode() | TellExpected() | StopCorosync() | StartCorosync():
             return "corosync"
+        case BeatDisk():
+            return "disk"
         case _:
             assert_never(action)
 
