@@ -23,4 +23,5 @@ DOUBLES: dict[str, list[tuple[Any, str, Any]]] = {
     ],
     "a new daemon believes that its instances stay suspended": [(Instances, "listed", _believes_the_list)],
     "a timeout proves a node off that has not stored an adoption": [(adopted, "unstored", lambda s, node: [])],
+    "an adoption is not marked": [(adopted, "marked", lambda s, row: row)],
 }

@@ -157,7 +157,7 @@ class VmChecker(VmRule):
         suspects = {node for node in self.vm_world.nodes if self.lease_until.get(node, 0) <= now or node in self.unleased}
         for node in sorted(suspects):
             for each in self.vm_world.executions.on(node):
-                if self.unheard_of(each) or identity.strange(self.vm_world, node, each.vm):
+                if self._needs_no_lease(each):
                     self.unmanaged_at[node, each.vm] = now
                     continue
                 self._stops_in_time(each)
@@ -178,6 +178,10 @@ class VmChecker(VmRule):
         able = max(self._able_since(each), self.unleased.get(node, 0), managed_since)
         if now > able + timing.grace_ms + NEWS_MS + SLACK_MS:
             self.found(f"{each.vm} runs on node {node} without a lease and is not suspended")
+
+    def _needs_no_lease(self, each: Interval) -> bool:
+        where = self.vm_world, each.node, each.vm
+        return self.unheard_of(each) or identity.strange(*where) or identity.missed_adoption(*where)
 
     def unheard_of(self, each: Interval) -> bool:
         """Return whether this VM may run without a lease. It may if no other node would start the VM (safety rule 13).
@@ -217,7 +221,7 @@ class VmChecker(VmRule):
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
             case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed
                 for each in self.vm_world.executions.on(machine.id):
-                    if self.unheard_of(each) or identity.strange(self.vm_world, machine.id, each.vm):
+                    if self._needs_no_lease(each):
                         continue
                     told = max(
                         each.since,

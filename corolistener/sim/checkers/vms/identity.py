@@ -3,9 +3,11 @@
 The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """
 
+import json
 from collections.abc import Collection
 
-from corolistener.core.model.rows import Ledger, Placed, Rows
+from corolistener.core.ledger import adopted
+from corolistener.core.model.rows import Ledger, Placed, Rows, Version
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.health import Health
@@ -40,6 +42,31 @@ def strange(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     daemon = vm_world.world.daemons.get(node)
     own = daemon.pump.core.state.replica.ledger if daemon is not None else vm_world.world.machines[node].memory.ledger
     return instance.let_go or hidden or any(instance.vm.name in each.placements for each in (ledger, own))
+
+
+def missed_adoption(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
+    """Return whether the node must take an adopted VM for unmanaged, and no node can take a timeout as a proof about it.
+
+    The VM is excluded from adoption now, and the node has neither a label nor a row. Every other copy of the row, in memory or
+    on a disk, must carry the adoption's mark, and its holder must not have heard that the node stored it (safety rule 1).
+    """
+    world, instance, hidden = vm_world.world, instance_of(vm_world, node, image), vm_world.nodes[node].hypervisor.hidden
+    if instance is None or instance.generation or not (instance.let_go or instance.vm.name in hidden):
+        return False
+    copies = [(n, m.memory.ledger, m.memory.heard) for n, m in world.machines.items()]
+    replicas = ((n, daemon.pump.core.state.replica) for n, daemon in world.daemons.items())
+    copies += [(n, replica.ledger, replica.heard) for n, replica in replicas]
+    rows = ((n, ledger.row_of(instance.vm), heard.get(node, Version())) for n, ledger, heard in copies)
+    return all(row is None or (n != node and _awaits_store(row, node, heard)) for n, row, heard in rows)
+
+
+def _awaits_store(row: Placed, node: NodeId, heard: Version) -> bool:
+    """Return whether the row is the VM's first, on this node, and newer than what the node has reported as stored."""
+    mark = dict(row.later).get(adopted.KEY)
+    if mark is None or row.generation != 1 or row.node != node:
+        return False
+    seq, term, index = json.loads(mark)
+    return (heard.seq, heard.term) != (seq, term) or heard.index <= index
 
 
 def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
